@@ -34,17 +34,17 @@ from agentd.supervisor.idle_queues import IdleQueues
 from agentd.supervisor.worker_processes import WorkerProcesses
 from agentd.system import instance_lock
 from agentd.worker.executors.cgroups import enable_memory_limits
-from flowctl.clock import SystemClock
-from flowctl.config.settings import Settings, load
+from flowctl.base.clock import SystemClock
+from flowctl.base.config.settings import Settings, load
+from flowctl.base.daemons import log
+from flowctl.base.daemons.daemon_options import add_health_options, add_version_option, epilog
+from flowctl.base.daemons.hardening import hide
+from flowctl.base.daemons.workers import agent_folder, agent_lock
+from flowctl.base.lazy_modules import stop_deferring
 from flowctl.errors import FlowError, InvalidInput
-from flowctl.lazy_modules import stop_deferring
 from flowctl.model.cluster.labels import check_labels
 from flowctl.model.cluster.reports import AgentBeat
 from flowctl.model.synonyms import option
-from flowctl.process import log
-from flowctl.process.daemon_options import add_health_options, add_version_option, epilog
-from flowctl.process.hardening import hide
-from flowctl.process.workers import agent_folder, agent_lock
 from flowctl.services.access import secret_keys
 from flowctl.services.control import Control, open_control
 from flowctl.services.daemons.host_limits import usable_cores

@@ -49,9 +49,9 @@ from agentd.supervisor.event_sources import (
     Watcher,
 )
 from agentd.supervisor.worker_processes import WorkerProcesses
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
+from flowctl.base.daemons import systemd
 from flowctl.model.states import HALTED
-from flowctl.process import systemd
 
 _log = logging.getLogger(__name__)
 TICK = 0.25

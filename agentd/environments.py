@@ -47,9 +47,10 @@ from agentd.provisioning.interpreters import Interpreter
 from agentd.provisioning.mirrors import NO_REDIRECTS, git_settings
 from agentd.provisioning.packages import CodePackages, Packages
 from agentd.provisioning.sources import Code, fetch_code
-from flowctl import decoding
-from flowctl.clock import Clock, SystemClock
-from flowctl.config.settings import Settings, load
+from flowctl.base import decoding
+from flowctl.base.clock import Clock, SystemClock
+from flowctl.base.config.settings import Settings, load
+from flowctl.base.system.files import write_atomically
 from flowctl.errors import BuildFailed, Denied, InvalidInput
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.placement import Assignment
@@ -60,7 +61,6 @@ from flowctl.recipe.dependencies.pyproject import allows
 from flowctl.recipe.load.nodes import is_without_code
 from flowctl.recipe.syntax import requirements
 from flowctl.services.control import Control, open_control
-from flowctl.system.files import write_atomically
 
 _DIGEST = re.compile("[0-9a-f]{24}")
 """The beginning of all names that agents create in the cache, which may have other content."""

@@ -17,9 +17,9 @@ from prometheus_client.core import GaugeMetricFamily, Metric
 
 from agentd.daemon import DaemonStatus
 from agentd.host import processes
-from flowctl.clock import Clock
-from flowctl.process import health_server
-from flowctl.process.health_server import Page
+from flowctl.base.clock import Clock
+from flowctl.base.daemons import health_server
+from flowctl.base.daemons.health_server import Page
 
 STALE = 10.0
 """Seconds without a tick after which the main thread counts as stuck."""

@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING, Protocol
 from agentd.containers.image_requests import FindImages, UnusedImages
 from agentd.host import watched_files, written_copies
 from agentd.provisioning import codefiles
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.system.polling import poll
 from flowctl.errors import FlowError
 from flowctl.model.cluster.requests import CodeQuery, Request, RequestKind
-from flowctl.system.polling import poll
 
 if TYPE_CHECKING:
     from flowctl.services.control import Control

@@ -11,7 +11,7 @@ from __future__ import annotations
 from math import inf
 from typing import TYPE_CHECKING
 
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
 from flowctl.errors import StateDenied
 
 if TYPE_CHECKING:

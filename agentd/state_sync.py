@@ -37,7 +37,7 @@ from agentd.machine.daemon_actions import (
 )
 from agentd.machine.inputs import AssignmentsRead, DatabaseUnavailable
 from agentd.supervisor.event_sources import QueueItem
-from flowctl.clock import Clock, host_offset
+from flowctl.base.clock import Clock, host_offset
 from flowctl.errors import (
     FlowError,
     Misconfigured,

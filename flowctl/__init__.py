@@ -103,6 +103,6 @@ from flowctl import portable  # noqa: E402
 # An assignment, not a call: in an executor, `portable` may be that of an older release.
 portable.load_cluster_dispatcher = _load_cluster_dispatcher
 if not portable.__path__[0].startswith(__path__[0]):
-    from flowctl import added_modules
+    from flowctl.base import added_modules
 
     added_modules.install()

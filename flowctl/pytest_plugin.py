@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import pytest
 
-from flowctl.config import cluster_use
+from flowctl.base.config import cluster_use
 from flowctl.portable.tasks import sending
 
 if TYPE_CHECKING:

@@ -11,17 +11,17 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 import flowctl
-from flowctl.config import settings
-from flowctl.errors import FlowError, Misconfigured
-from flowctl.lazy_modules import stop_deferring
-from flowctl.process import log
-from flowctl.process.daemon_options import (
+from flowctl.base.config import settings
+from flowctl.base.daemons import log
+from flowctl.base.daemons.daemon_options import (
     add_health_options,
     add_version_option,
     epilog,
     read_timeouts,
 )
-from flowctl.process.hardening import hide
+from flowctl.base.daemons.hardening import hide
+from flowctl.base.lazy_modules import stop_deferring
+from flowctl.errors import FlowError, Misconfigured
 from flowctl.services.control import open_control
 from schedulerd import features
 from schedulerd.daemon import Daemon

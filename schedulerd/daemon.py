@@ -19,9 +19,9 @@ from dataclasses import replace
 from functools import partial
 from queue import Empty, SimpleQueue
 
+from flowctl.base.daemons.systemd import READY, STOPPING, WATCHDOG, notify, status
+from flowctl.base.daemons.time_scale import scaled
 from flowctl.errors import Conflict, FlowError, SchemaMismatch, StateUnavailable
-from flowctl.process.systemd import READY, STOPPING, WATCHDOG, notify, status
-from flowctl.process.time_scale import scaled
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.leader.snapshot import SnapshotReader

@@ -6,9 +6,9 @@ import json
 from http import HTTPStatus
 from http.server import ThreadingHTTPServer
 
-from flowctl.clock import Clock
-from flowctl.process import health_server
-from flowctl.process.health_server import Page
+from flowctl.base.clock import Clock
+from flowctl.base.daemons import health_server
+from flowctl.base.daemons.health_server import Page
 from schedulerd.daemon import Daemon
 
 STALE = 30.0

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Annotated
 
+from flowctl.base.daemons.time_scale import scaled
 from flowctl.model.cluster.retention import AGES
-from flowctl.process.time_scale import scaled
 
 
 def _scaled(seconds: float) -> float:
@@ -18,7 +18,7 @@ def _scaled(seconds: float) -> float:
 class Policy:
     """The durations of the scheduler.
 
-    `flowctl.process.daemon_options` reads them from the environment.
+    `flowctl.base.daemons.daemon_options` reads them from the environment.
     """
 
     lease_ttl: Annotated[float, "time after which a silent leader is replaced"] = 10.0

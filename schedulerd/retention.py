@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable
 from datetime import datetime, timedelta
 
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
 from flowctl.model.cluster.retention import AGES, VALUES
 from flowctl.services.control import Control
 from flowctl.services.records import growth, retention

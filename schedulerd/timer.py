@@ -16,7 +16,7 @@ from apscheduler.executors.pool import ThreadPoolExecutor
 from apscheduler.schedulers.background import BackgroundScheduler
 from apscheduler.triggers.base import BaseTrigger
 
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 
 log = logging.getLogger(__name__)
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from flowctl.exit_codes import CONFLICT, NOT_FOUND
+from flowctl.base.exit_codes import CONFLICT, NOT_FOUND
 from flowctl.model.cluster.access import Right
 from tests.surface.listing import options
 

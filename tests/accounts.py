@@ -9,7 +9,7 @@ from typing import Any
 
 import psycopg2
 
-from flowctl.config.addresses import with_login
+from flowctl.base.config.addresses import with_login
 from flowctl.model.cluster.access import Account, Role
 from flowctl.state.store import Store, open_store
 from tests.cluster import Cluster

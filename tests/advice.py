@@ -13,12 +13,12 @@ from unittest.mock import patch
 
 import typer
 
+from flowctl.base.clock import within
 from flowctl.cli.app import COMMANDS, _run_guarded, app
 from flowctl.cli.frame.flags import VALUED, hoist
 from flowctl.cli.frame.lazy import ListGroup, load
 from flowctl.cli.frame.session import Session
-from flowctl.clock import within
-from flowctl.render.basics.kinds import is_kind
+from flowctl.output.render.basics.kinds import is_kind
 from flowctl.services.calls import cancellations
 from flowctl.services.control import Control
 

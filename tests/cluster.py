@@ -20,7 +20,7 @@ from typing import TypeVar
 
 import psutil
 
-from flowctl.config.settings import Settings, load
+from flowctl.base.config.settings import Settings, load
 from flowctl.errors import Unavailable
 from flowctl.model.cluster.fleet import Worker
 from flowctl.services.cluster import fleet

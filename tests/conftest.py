@@ -75,7 +75,7 @@ def pytest_collection_finish() -> None:
 
 @pytest.fixture(autouse=True)
 def _restore_logging() -> Iterator[None]:
-    """Undo `flowctl.process.log.set_up`: its level would hide records from later tests, and its stream is closed."""
+    """Undo `flowctl.base.daemons.log.set_up`: its level would hide records from later tests, and its stream is closed."""
     root = logging.getLogger()
     level = root.level
     yield

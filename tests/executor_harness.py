@@ -18,7 +18,7 @@ from agentd.worker.executors.many_calls import ConcurrentExecutor
 from agentd.worker.executors.process import ExecutorProcess
 from agentd.worker.executors.serial import SerialExecutor
 from agentd.worker.intake.prefetch import MeanDuration
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from tests.flows import processor
 from tests.inbox import until
 

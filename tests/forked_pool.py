@@ -19,8 +19,8 @@ from agentd.execution.launch import is_marked, reap_orphans
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.executors.executor import Executor
 from agentd.worker.executors.executor_setup import make_executor
+from flowctl.base.system import procfs
 from flowctl.model.networks.flow import Source, SourceKind
-from flowctl.system import procfs
 from tests import executor_harness
 from tests.agent_transcript import make_assignment
 from tests.flows import item, route

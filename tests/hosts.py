@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from agentd.host import processes
-from flowctl.clock import SystemClock
-from flowctl.config.settings import load
+from flowctl.base.clock import SystemClock
+from flowctl.base.config.settings import load
 from flowctl.model.cluster.placement import Create
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SocketSpec, Source, SourceKind
 from flowctl.model.states import DeploymentStatus, Desired, WorkerStatus

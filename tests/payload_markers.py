@@ -24,13 +24,13 @@ import psycopg2
 import requests
 import typer
 
-from flowctl import exit_codes
 from flowctl.api.access import Limits
 from flowctl.api.application import application
+from flowctl.base import exit_codes
 from flowctl.cli.app import app
 from flowctl.cli.frame.lazy import LazyGroup, load
 from flowctl.client.session import ClientSession
-from flowctl.render.basics.kinds import plural_of
+from flowctl.output.render.basics.kinds import plural_of
 from flowctl.services.calls.known_access import KnownAccess
 from flowctl.state.db.account_payloads import PARTLY_VISIBLE
 from tests.api import Api

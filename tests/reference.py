@@ -18,13 +18,13 @@ import typer
 
 from agentd import __main__ as agentd
 from agentd.execution.worker_timeouts import WorkerTimeouts
+from flowctl.base.config.settings import DEFAULTS, Settings
+from flowctl.base.daemons.daemon_options import variables
+from flowctl.base.exit_codes import MEANINGS
 from flowctl.cli.app import COMMANDS, app
 from flowctl.cli.frame.lazy import load
-from flowctl.config.settings import DEFAULTS, Settings
-from flowctl.exit_codes import MEANINGS
 from flowctl.portable.celery import support, support_worker
 from flowctl.portable.celery.support_worker import Refusal
-from flowctl.process.daemon_options import variables
 from flowctl.recipe.syntax.kinds import (
     Anything,
     Forms,

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.model.cluster.fleet import Agent, Resources
 from flowctl.model.cluster.reports import AgentBeat
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SocketSpec

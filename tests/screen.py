@@ -20,7 +20,7 @@ from typing import Any, TypeVar
 
 from textual import events
 
-from flowctl.config.settings import Settings, load
+from flowctl.base.config.settings import Settings, load
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import recipes
 from flowctl.tui.app import Cockpit, CockpitOptions

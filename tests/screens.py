@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from rich.segment import Segment
 
-from flowctl.config.settings import Settings
+from flowctl.base.config.settings import Settings
 from flowctl.services.local import demo
 from flowctl.tui.app import Cockpit
 from flowctl.tui.widgets.textual_internals import cells

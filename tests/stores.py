@@ -11,7 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.held_calls import HeldCall

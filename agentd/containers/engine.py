@@ -12,9 +12,9 @@ from functools import cache
 from pathlib import Path
 
 from agentd.provisioning.builds import BuildLog, run, tool_environment
+from flowctl.base.system import procfs
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.container import Container
-from flowctl.system import procfs
 
 NAMES = ("podman", "docker")
 PREFIXES = ("CONTAINER_", "CONTAINERS_", "DOCKER_", "XDG_")

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import FlowError
 from flowctl.model.cluster.requests import ImageQuery, Request
 

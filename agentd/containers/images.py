@@ -29,12 +29,12 @@ from agentd.containers.engine import (
 )
 from agentd.provisioning.builds import BuildLog, build_lock, run
 from agentd.provisioning.interpreters import OLDEST_PYTHON, PRINT_VERSION
-from flowctl import decoding
-from flowctl.clock import Clock
+from flowctl.base import decoding
+from flowctl.base.clock import Clock
+from flowctl.base.system import procfs
+from flowctl.base.system.files import write_atomically
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.container import REGISTRY, Container, Pull, full_name
-from flowctl.system import procfs
-from flowctl.system.files import write_atomically
 
 FOLDER = "images"
 """The folder of the records in the cache."""

@@ -19,8 +19,8 @@ from agentd.containers.engine import MOUNT
 from agentd.execution.launch import PROGRAM
 from agentd.execution.os_user import share_tree
 from agentd.provisioning.builds import BuildLog, build_once, run
-from flowctl.clock import Clock
-from flowctl.system import processes
+from flowctl.base.clock import Clock
+from flowctl.base.system import processes
 
 FOLDER = "pythons"
 """The folder of the copies in the cache."""

@@ -28,7 +28,7 @@ from agentd.execution.frames import Kind, pack
 from agentd.execution.launch import PROGRAM, START, open_connections
 from agentd.runtime.process import TOKEN_VARIABLE
 from agentd.system import linux
-from flowctl.system import procfs
+from flowctl.base.system import procfs
 
 log = logging.getLogger(__name__)
 

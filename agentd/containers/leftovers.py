@@ -20,7 +20,7 @@ from agentd.containers.engine import (
     find_engine,
 )
 from agentd.containers.images import FOLDER
-from flowctl.system import procfs
+from flowctl.base.system import procfs
 
 _log = logging.getLogger(__name__)
 _SECONDS = 60.0

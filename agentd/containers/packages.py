@@ -22,7 +22,7 @@ from agentd.provisioning.builds import PROXIES, BuildLog, build_once, tool_envir
 from agentd.provisioning.index_settings import IndexSettings
 from agentd.provisioning.installers import Site, bundled_pip
 from agentd.provisioning.packages import Packages
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.container import Container
 from flowctl.recipe.syntax.requirements import local_package

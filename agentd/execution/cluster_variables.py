@@ -12,12 +12,12 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 
-from flowctl.config.cluster_use import OLD_SENDER_GUARD
-from flowctl.config.contexts import DEFAULT
-from flowctl.config.settings import Settings, known_contexts, load, redact
+from flowctl.base.config.cluster_use import OLD_SENDER_GUARD
+from flowctl.base.config.contexts import DEFAULT
+from flowctl.base.config.settings import Settings, known_contexts, load, redact
+from flowctl.base.text import environments
 from flowctl.errors import FlowError
 from flowctl.model.networks.flow import ProcessorSpec, SourceKind
-from flowctl.text import environments
 
 _OF_FILES = ("FLOWCTL_CONFIG", "FLOWCTL_DATA", "FLOWCTL_LOGS", "FLOWCTL_RUN", "FLOWCTL_CACHE")
 _SELECTING = {

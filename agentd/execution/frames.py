@@ -12,7 +12,7 @@ from typing import Any
 
 import msgspec
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import Malformed
 
 _FIXED = struct.Struct(">BII")

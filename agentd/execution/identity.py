@@ -10,7 +10,7 @@ from pathlib import Path
 
 import msgspec
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import Misconfigured
 from flowctl.model.cluster.task_users import TaskUsers
 

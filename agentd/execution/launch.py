@@ -20,9 +20,9 @@ from typing import NamedTuple
 from agentd.execution.os_user import OsUser
 from agentd.runtime.process import TOKEN_VARIABLE
 from agentd.runtime.wire import FORK_REQUEST_BYTES
-from flowctl.system import procfs
-from flowctl.system.backoff import Backoff
-from flowctl.system.polling import poll
+from flowctl.base.system import procfs
+from flowctl.base.system.backoff import Backoff
+from flowctl.base.system.polling import poll
 
 PROGRAM = Path(__file__).resolve().parent.parent / "runtime" / "executor.py"
 START = (

@@ -18,13 +18,13 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 
-from flowctl.config.settings import Settings
+from flowctl.base.config.settings import Settings
+from flowctl.base.system import procfs
 from flowctl.errors import Denied, Misconfigured
 from flowctl.model.cluster.task_users import TaskUsers
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.planning.refused_users import refusal
 from flowctl.portable.tasks.lasting_folder import IN_HOME
-from flowctl.system import procfs
 
 _CAPABILITIES = {
     "CAP_CHOWN": 0,

@@ -15,8 +15,8 @@ from itertools import islice
 from pathlib import Path
 
 from agentd.execution.secret_variables import secret_parts
+from flowctl.base.text import dotenv_files
 from flowctl.model.networks.source import Source
-from flowctl.text import dotenv_files
 
 _DEPTH = 3
 """Levels of subfolders that are searched, as for `src/shop/settings/.env`."""

@@ -10,7 +10,7 @@ from typing import NamedTuple
 import msgspec
 
 from agentd.execution.secret_variables import secret_parts
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import Refused
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.placement import Assignment

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import Annotated
 
-from flowctl.process.daemon_options import read_timeouts, variables
+from flowctl.base.daemons.daemon_options import read_timeouts, variables
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,8 +19,8 @@ from functools import partial
 from pathlib import Path
 
 from agentd.provisioning.builds import build_once
-from flowctl.clock import Clock
-from flowctl.config.paths import Paths
+from flowctl.base.clock import Clock
+from flowctl.base.config.paths import Paths
 
 _FOLDER = "checkout-owners"
 _SHARED = "shared"

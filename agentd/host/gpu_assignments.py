@@ -20,9 +20,9 @@ from urllib.parse import quote
 import msgspec
 
 from agentd.execution.launch import is_marked
-from flowctl import decoding
-from flowctl.system.files import write_atomically
-from flowctl.system.processes import command_lines
+from flowctl.base import decoding
+from flowctl.base.system.files import write_atomically
+from flowctl.base.system.processes import command_lines
 
 _OFFERED = "gpus.json"
 _LOCK = "lock"

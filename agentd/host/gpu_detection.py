@@ -15,7 +15,7 @@ from collections.abc import Callable
 from msgspec import MsgspecError, Struct
 
 from agentd.host.gpu_assignments import Gpu
-from flowctl import decoding
+from flowctl.base import decoding
 
 _log = logging.getLogger(__name__)
 

@@ -16,12 +16,12 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.daemons.hardening import keep_capabilities
+from flowctl.base.system import entry_points
+from flowctl.base.system.files import write_atomically
 from flowctl.extensions.kinds import CHECK, FACTS, KINDS
 from flowctl.model.cluster.extensions import HostExtension
-from flowctl.process.hardening import keep_capabilities
-from flowctl.system import entry_points
-from flowctl.system.files import write_atomically
 
 _log = logging.getLogger(__name__)
 INTERVALS = {CHECK.name: 5.0, FACTS.name: 30.0}

@@ -9,7 +9,7 @@ from pathlib import Path
 from agentd.host import gpu_assignments, processes, resources
 from agentd.host.gpu_assignments import Gpu, OfferedGpus
 from agentd.host.gpu_detection import GpuDetection
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.model.networks.reservations import Offer
 from flowctl.recipe.syntax.units import parse_size
 

@@ -13,10 +13,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from flowctl.base.text.environments import environment_of
 from flowctl.errors import NotFound, SchemaMismatch, StateUnavailable
 from flowctl.portable.tasks.lasting_folder import IN_HOME
 from flowctl.services.control import Control
-from flowctl.text.environments import environment_of
 
 FOLDER = "files"
 _NAMES = "by-name"

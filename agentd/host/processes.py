@@ -18,9 +18,9 @@ from msgspec import Struct
 
 from agentd.execution.launch import ROUNDS, is_marked
 from agentd.system import linux
-from flowctl.clock import boot_id as boot_id
-from flowctl.system import procfs
-from flowctl.system.processes import arguments, command_lines
+from flowctl.base.clock import boot_id as boot_id
+from flowctl.base.system import procfs
+from flowctl.base.system.processes import arguments, command_lines
 
 _TEMPORARY = frozenset({"/tmp", "/var/tmp"})
 _ADJUSTMENT = 300

@@ -12,12 +12,12 @@ import psutil
 from agentd.containers.engine import engine_name, find_engine, forbidden_engine
 from agentd.host.lasting_folders import networks_with_files
 from agentd.host.written_copies import NOT_SEARCHED, Search
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
+from flowctl.base.daemons import systemd
+from flowctl.base.system import procfs
 from flowctl.model.cluster.fleet import AGENT_LEVEL, Resources
 from flowctl.model.networks.reservations import NO_OFFER, Offer
-from flowctl.process import systemd
 from flowctl.services.daemons.host_limits import memory_limit
-from flowctl.system import procfs
 
 CORES = psutil.cpu_count() or 1
 

@@ -26,7 +26,7 @@ from agentd.provisioning import builds
 from agentd.provisioning.builds import BuildLog, build_lock
 from agentd.provisioning.installation import INSTALL_SECONDS, add_child_hook, install, on_host
 from agentd.provisioning.packages import Packages
-from flowctl.clock import Clock, SystemClock
+from flowctl.base.clock import Clock, SystemClock
 from flowctl.errors import FlowError
 
 _SECONDS = 3 * INSTALL_SECONDS

@@ -19,11 +19,11 @@ from typing import NamedTuple
 import msgspec
 
 from agentd.provisioning.build_output import may_be_built
-from flowctl import decoding
-from flowctl.clock import Clock
+from flowctl.base import decoding
+from flowctl.base.clock import Clock
+from flowctl.base.system.files import write_atomically
+from flowctl.base.text.formatting import printable
 from flowctl.model.cluster.fleet import WrittenCopy
-from flowctl.system.files import write_atomically
-from flowctl.text.formatting import printable
 
 _log = logging.getLogger(__name__)
 

@@ -13,7 +13,7 @@ from agentd.local.local_queue import LocalQueue
 from agentd.local.processor_runner import load_runners
 from agentd.runtime.log_records import show_log_records
 from agentd.runtime.process import die_with
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import FlowError
 from flowctl.model.local_run import Ending, LocalRunOrder, read, write
 

@@ -26,9 +26,11 @@ from agentd.local.local_control import LocalControl, open_local
 from agentd.local.single_calls import SingleCalls, output_size
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.executors.value_folder import ids_of
-from flowctl import decoding
-from flowctl.clock import SystemClock
-from flowctl.config.settings import load
+from flowctl.base import decoding
+from flowctl.base.clock import SystemClock
+from flowctl.base.config.settings import load
+from flowctl.base.system.polling import poll
+from flowctl.base.text.formatting import duration
 from flowctl.errors import FlowError, Malformed, NotFound, TooLarge
 from flowctl.model.calls.comparisons import (
     MAX_BYTES,
@@ -52,8 +54,6 @@ from flowctl.model.calls.output_differences import (
 from flowctl.model.local_run import LocalRunOrder
 from flowctl.portable.formats.references import full_size
 from flowctl.portable.formats.unset_marks import without_marks
-from flowctl.system.polling import poll
-from flowctl.text.formatting import duration
 
 _LEAST_LIMIT = 10.0
 _SLOWER = 10

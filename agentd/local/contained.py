@@ -20,7 +20,7 @@ from agentd.worker.commit.requests import CallRequest
 from agentd.worker.executors.executor import ExecutorCallbacks
 from agentd.worker.executors.executor_manager import ExecutorManager
 from agentd.worker.executors.executor_setup import make_executor, tasks_of
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
 from flowctl.errors import Refused
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Task

@@ -9,9 +9,9 @@ from typing import NamedTuple, cast
 
 from agentd.local.memory_broker import MemoryBroker
 from agentd.local.simulated_clock import SimulatedClock
+from flowctl.base.config.settings import Settings
+from flowctl.base.lazy_modules import stop_deferring
 from flowctl.broker.base import Broker
-from flowctl.config.settings import Settings
-from flowctl.lazy_modules import stop_deferring
 from flowctl.services.control import Control, LazyBroker, open_control
 
 

@@ -31,14 +31,14 @@ from agentd.worker.intake.batching import OpenBatch, batch_of
 from agentd.worker.intake.cancellations import Cancellations
 from agentd.worker.intake.partition_demand import held_lengths, taken_calls
 from agentd.worker.intake.triage import Key, key_of, local_delivery
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
+from flowctl.base.text.formatting import plural
 from flowctl.model.addresses import QueueName, is_dead
 from flowctl.model.calls.held_calls import HeldCall, HoldReason
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.local_run import Ending, LocalRunOrder
 from flowctl.model.networks.flow import SocketSpec, Track
-from flowctl.text.formatting import plural
 
 BATCH = 64
 """Maximum calls in one commit."""

@@ -47,7 +47,7 @@ from agentd.worker.executors.interruption import Interruption
 from agentd.worker.executors.outcomes import from_timeout, handle_frame, take_output
 from agentd.worker.executors.value_folder import ValueFolder
 from agentd.worker.intake.triage import Triage
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.errors import Refused
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.cluster.fleet import Deployment

@@ -12,7 +12,7 @@ from agentd.local.local_control import open_local
 from agentd.local.local_queue import LocalQueue
 from agentd.local.processor_runner import ProcessorRunner, load_runners
 from agentd.local.shared_process import SharedPython, SharedSwitcher
-from flowctl.config.settings import Settings
+from flowctl.base.config.settings import Settings
 from flowctl.model.local_run import LocalRunOrder
 
 LOCK = threading.RLock()

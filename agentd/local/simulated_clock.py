@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 
 _SYSTEM = SystemClock()
 _TICK = 1e-6

@@ -20,8 +20,8 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.masking import Mask
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.commit.batches import Commit
-from flowctl import decoding
-from flowctl.clock import SystemClock
+from flowctl.base import decoding
+from flowctl.base.clock import SystemClock
 from flowctl.errors import TooLarge
 from flowctl.model.addresses import SocketName
 from flowctl.model.calls import composition_outlines

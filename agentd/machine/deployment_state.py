@@ -29,10 +29,10 @@ from agentd.machine.daemon_actions import (
 )
 from agentd.machine.exit_reasons import describe_exit, truncate
 from agentd.machine.inputs import BuiltEnvironment, CanaryBuild, Key, Version, WorkerReport
+from flowctl.base.system.backoff import Backoff
 from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import HALTED, DeploymentStatus, Desired
-from flowctl.system.backoff import Backoff
 
 KILLED_BY_USER = "was killed by a user"
 """Not a failure of the worker: the next one starts at once and it does not count as a crash."""

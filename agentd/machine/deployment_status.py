@@ -8,9 +8,9 @@ from collections.abc import Iterable, Sequence
 from agentd.machine.deployment_state import DeploymentState, WorkerProcess
 from agentd.machine.exit_reasons import MAX_REASON, truncate
 from agentd.machine.inputs import WorkerReport
+from flowctl.base.text.formatting import plural
 from flowctl.model.states import SERVING, DeploymentStatus, Desired, WorkerStatus
 from flowctl.planning.desired_concurrency import ready_concurrency
-from flowctl.text.formatting import plural
 
 IDLE = "idle, starts with the first message"
 _ACTIVITIES = {

@@ -18,15 +18,15 @@ from urllib.parse import urlsplit
 from msgspec.structs import replace
 
 from agentd.provisioning.index_settings import is_pypi
-from flowctl.config import source_addresses
-from flowctl.config.settings import redact
+from flowctl.base.config import source_addresses
+from flowctl.base.config.settings import redact
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import BuildFailed, Misconfigured
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.container import full_name
 from flowctl.model.networks.flow import ProcessorSpec, SourceKind
 from flowctl.recipe.dependencies.collected import Table, dig
 from flowctl.recipe.syntax.requirements import ARCHIVES, packages, relative_path
-from flowctl.text.formatting import first_of
 
 _PACKAGE = re.compile(r"([A-Za-z0-9](?:[\w.-]*[A-Za-z0-9])?)\s*(?:\[[^\]]*\])?\s*(.*)", re.ASCII)
 _PYPI_FILES = "files.pythonhosted.org"

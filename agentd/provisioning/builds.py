@@ -21,10 +21,10 @@ from threading import Event, Timer
 from typing import NamedTuple
 
 from agentd.provisioning.build_errors import reason_in
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
+from flowctl.base.system.files import sync_folder
+from flowctl.base.system.polling import poll
 from flowctl.errors import BuildFailed
-from flowctl.system.files import sync_folder
-from flowctl.system.polling import poll
 
 WAIT_SECONDS = 1800.0
 """Seconds that a builder waits for another builder of the same target."""

@@ -17,8 +17,8 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from flowctl import decoding
-from flowctl.clock import SystemClock
+from flowctl.base import decoding
+from flowctl.base.clock import SystemClock
 from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
 from flowctl.recipe.syntax.requirements import local_package, packages
 

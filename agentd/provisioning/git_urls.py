@@ -6,7 +6,7 @@ import posixpath
 import re
 from urllib.parse import unquote, urlsplit
 
-from flowctl.config.settings import redact
+from flowctl.base.config.settings import redact
 from flowctl.errors import BuildFailed
 from flowctl.recipe.syntax.safe_arguments import git_ref_problem, git_url_problem
 

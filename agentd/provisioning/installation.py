@@ -20,7 +20,7 @@ from agentd.provisioning.builds import BuildLog, run
 from agentd.provisioning.installers import Installers, Site
 from agentd.provisioning.packages import Packages
 from agentd.provisioning.project_install import ProjectInstallation
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
 from flowctl.errors import BuildFailed
 from flowctl.recipe.syntax.requirements import local_package
 

@@ -20,11 +20,11 @@ from pathlib import Path
 from agentd.provisioning import lfs_files
 from agentd.provisioning.builds import BuildLog, build_once, tool_environment
 from agentd.provisioning.index_settings import BEST_MATCH, IndexSettings
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
+from flowctl.base.system.programs import find_uv
 from flowctl.errors import BuildFailed
 from flowctl.recipe.dependencies.pyproject import allows
 from flowctl.recipe.dependencies.tool_versions import SUPPORTED
-from flowctl.system.programs import find_uv
 
 INSTALLING = "installing the requirements"
 _PIP_INSTALL = ("install", "--no-input", "--progress-bar=off", "--disable-pip-version-check")

@@ -13,9 +13,9 @@ from agentd.provisioning.allowed_sources import check_address
 from agentd.provisioning.builds import BuildLog
 from agentd.provisioning.git_urls import passwords, submodule_url
 from agentd.provisioning.mirrors import Mirror
+from flowctl.base.text import lfs_pointers
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import BuildFailed
-from flowctl.text import lfs_pointers
-from flowctl.text.formatting import first_of
 
 _OMIT = "list files that tasks do not need in `lfs.fetchexclude` of .lfsconfig"
 _SELECTION = ("lfs.fetchinclude", "lfs.fetchexclude")

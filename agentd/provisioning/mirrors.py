@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from agentd.provisioning.builds import BuildLog, build_lock, build_once, run, staging_folder
 from agentd.provisioning.git_urls import split_secret
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.source import is_commit, remote_ref
 

@@ -24,11 +24,11 @@ from agentd.provisioning.git_urls import passwords
 from agentd.provisioning.interpreters import Interpreter, find_interpreter
 from agentd.provisioning.project_install import Project
 from agentd.provisioning.sources import Code, inside, locate_packages
+from flowctl.base.text import texts
 from flowctl.errors import BuildFailed, Misconfigured, Refused
 from flowctl.model.networks.flow import Source
 from flowctl.recipe.dependencies import detect
 from flowctl.recipe.dependencies.collected import Dependencies, normal
-from flowctl.text import texts
 
 _DECLARATIONS = ("pyproject.toml", "setup.py", "setup.cfg")
 """The files of a folder whose change requires that its package is installed again."""

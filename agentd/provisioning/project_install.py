@@ -31,6 +31,7 @@ from agentd.provisioning.build_variables import BuildVariables
 from agentd.provisioning.index_settings import default_index, is_pypi
 from agentd.provisioning.installers import INSTALLING, Installers
 from agentd.provisioning.sources import inside
+from flowctl.base.text import texts
 from flowctl.errors import BuildFailed
 from flowctl.recipe.dependencies import project_indexes, pyproject
 from flowctl.recipe.dependencies.collected import (
@@ -45,7 +46,6 @@ from flowctl.recipe.dependencies.collected import (
 )
 from flowctl.recipe.dependencies.requirement_files import GENERATED, PROJECT_URL
 from flowctl.services.daemons.distribution import find_installed
-from flowctl.text import texts
 
 POETRY_RUNNER = Path(__file__).with_name("poetry_runner.py")
 _RESOLVING = "resolving the dependencies"

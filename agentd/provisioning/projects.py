@@ -12,12 +12,12 @@ from contextlib import suppress
 from pathlib import Path
 
 from agentd.provisioning.builds import BuildLog, build_once
-from flowctl.clock import Clock, boot_id
+from flowctl.base.clock import Clock, boot_id
+from flowctl.base.system.files import write_project_file
 from flowctl.errors import FlowError
 from flowctl.model.networks import snapshots
 from flowctl.model.networks.flow import Source
 from flowctl.model.networks.snapshots import ReadBlobs, StoredFile
-from flowctl.system.files import write_project_file
 
 SUFFIX = "-project"
 """Ends the name of each checkout of a project."""

@@ -15,7 +15,7 @@ from agentd.provisioning import lfs_files, mirrors, projects
 from agentd.provisioning.allowed_sources import SourceRefused, check_address
 from agentd.provisioning.builds import BuildLog, build_once
 from agentd.provisioning.git_urls import check_ref, check_url, passwords, submodule_url
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.model.networks.snapshots import ReadBlobs

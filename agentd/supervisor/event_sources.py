@@ -22,12 +22,12 @@ from agentd.machine.inputs import (
     Key,
 )
 from agentd.provisioning.codefiles import build_inputs
+from flowctl.base.daemons.hardening import keep_capabilities
+from flowctl.base.system import wakeup
+from flowctl.base.system.waker import Waker
 from flowctl.errors import FlowError
 from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.placement import Assignment
-from flowctl.process import wakeup
-from flowctl.process.hardening import keep_capabilities
-from flowctl.system.waker import Waker
 
 _log = logging.getLogger(__name__)
 BUILDS_AT_ONCE = 2

@@ -20,10 +20,10 @@ from typing import TYPE_CHECKING
 
 from agentd.machine.inputs import Key, MessageArrived
 from agentd.supervisor.event_sources import QueueItem
+from flowctl.base.system.polling import poll
 from flowctl.broker.base import Broken, Broker, Delivery, Subscription
 from flowctl.errors import FlowError
 from flowctl.model.addresses import QueueName
-from flowctl.system.polling import poll
 
 if TYPE_CHECKING:
     from flowctl.services.control import Control

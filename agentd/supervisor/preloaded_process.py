@@ -26,7 +26,7 @@ from agentd.execution.fork_requests import (
 from agentd.host.processes import prefer_for_killing
 from agentd.machine.daemon_actions import StartWorker
 from agentd.machine.inputs import Key
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 
 _log = logging.getLogger(__name__)
 _now = SystemClock.monotonic

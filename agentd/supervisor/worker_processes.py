@@ -52,20 +52,20 @@ from agentd.supervisor.worker_news import WorkerNews
 from agentd.supervisor.worker_registry import RegistryEntry, WorkerRegistry
 from agentd.system import linux
 from agentd.worker.call.status_file import read_status
-from flowctl.config.settings import Settings
-from flowctl.errors import Misconfigured
-from flowctl.failpoints import reach
-from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
-from flowctl.process import wakeup
-from flowctl.process.workers import (
+from flowctl.base.config.settings import Settings
+from flowctl.base.daemons.workers import (
     CUT_SIGNAL,
     agent_folder,
     agent_heartbeat,
     agent_watch_sign,
     stop_marker,
 )
-from flowctl.system.files import write_atomically
-from flowctl.text.formatting import first_of, printable
+from flowctl.base.failpoints import reach
+from flowctl.base.system import wakeup
+from flowctl.base.system.files import write_atomically
+from flowctl.base.text.formatting import first_of, printable
+from flowctl.errors import Misconfigured
+from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
 
 _log = logging.getLogger(__name__)
 _ROOT = Path(__file__).resolve().parents[2]

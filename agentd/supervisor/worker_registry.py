@@ -17,8 +17,8 @@ import msgspec
 from agentd.host.processes import Identity
 from agentd.machine.daemon_actions import RecordIdle
 from agentd.machine.inputs import BuiltEnvironment, IdleRecovered, Key, Version
-from flowctl import decoding
-from flowctl.system.files import write_atomically
+from flowctl.base import decoding
+from flowctl.base.system.files import write_atomically
 
 _log = logging.getLogger(__name__)
 _ENDING = ".worker"

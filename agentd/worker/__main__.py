@@ -10,7 +10,7 @@ if __name__ == "__main__":
     # start.
     gc.disable()
     from agentd.worker.main import main
-    from flowctl.lazy_modules import stop_deferring
+    from flowctl.base.lazy_modules import stop_deferring
 
     stop_deferring()
     gc.freeze()

@@ -9,8 +9,8 @@ from __future__ import annotations
 from math import inf
 from pathlib import Path
 
-from flowctl.clock import Clock, host_offset
-from flowctl.process.workers import agent_heartbeat, agent_watch_sign
+from flowctl.base.clock import Clock, host_offset
+from flowctl.base.daemons.workers import agent_heartbeat, agent_watch_sign
 
 AGENT_TIMEOUT = 5.0
 """Seconds for which a sign of the agent holds."""

@@ -10,7 +10,7 @@ import sys
 from collections.abc import Callable
 
 from agentd.worker.status_report import is_paused
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import DeploymentStatus
 

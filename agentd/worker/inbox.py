@@ -10,9 +10,9 @@ from functools import partial
 from pathlib import Path
 from typing import ParamSpec, TypeVar
 
-from flowctl.process import wakeup
-from flowctl.process.turns import Turn
-from flowctl.system.waker import Waker
+from flowctl.base.system import wakeup
+from flowctl.base.system.turns import Turn
+from flowctl.base.system.waker import Waker
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -14,13 +14,13 @@ from contextlib import ExitStack
 from agentd.execution.identity import Identity, read_identity
 from agentd.worker.status_report import StatusReporter
 from agentd.worker.worker import Worker
-from flowctl.config.settings import Settings, load
+from flowctl.base.config.settings import Settings, load
+from flowctl.base.daemons.hardening import hide, keep_capabilities
+from flowctl.base.daemons.log import follow_file, set_up
+from flowctl.base.daemons.workers import CUT_SIGNAL
+from flowctl.base.system.polling import poll
 from flowctl.errors import FlowError, Unavailable
-from flowctl.process.hardening import hide, keep_capabilities
-from flowctl.process.log import follow_file, set_up
-from flowctl.process.workers import CUT_SIGNAL
 from flowctl.services.control import Control, open_control
-from flowctl.system.polling import poll
 
 _PR_SET_CHILD_SUBREAPER = 36
 _BROKEN_THREAD = 70

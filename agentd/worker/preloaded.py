@@ -40,12 +40,12 @@ from agentd.execution.identity import Identity, read_identity
 from agentd.worker import spare
 from agentd.worker.executors import spare_executor
 from agentd.worker.main import run
-from flowctl import decoding
-from flowctl.config.settings import Settings, load
-from flowctl.lazy_modules import stop_deferring
-from flowctl.process.hardening import hide
+from flowctl.base import decoding
+from flowctl.base.config.settings import Settings, load
+from flowctl.base.daemons.hardening import hide
+from flowctl.base.lazy_modules import stop_deferring
+from flowctl.base.system import procfs
 from flowctl.services.control import Control, open_control
-from flowctl.system import procfs
 
 _WORKER = (sys.executable, "-m", "agentd.worker")
 _REQUESTS = decoding.json_decoder(

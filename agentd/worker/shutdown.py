@@ -6,7 +6,7 @@ from collections.abc import Callable
 from math import inf
 
 from agentd.runtime.interrupts import GRACE
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
 
 CUT_SECONDS = GRACE + 2.0
 """Seconds after the request to cut calls short at which the remaining executors are killed."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 
-from flowctl.clock import within
+from flowctl.base.clock import within
 from flowctl.errors import FlowError
 from flowctl.model.cluster.requests import RequestKind
 from flowctl.services.control import Control

@@ -20,6 +20,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.status_file import notify_agent
 from agentd.worker.executors.pool import Pool
 from agentd.worker.executors.process import Phase
+from flowctl.base.system.files import write_atomically
 from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.fleet import (
     BLOCKED_LOOP,
@@ -31,7 +32,6 @@ from flowctl.model.cluster.fleet import (
 )
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
-from flowctl.system.files import write_atomically
 
 log = logging.getLogger(__name__)
 

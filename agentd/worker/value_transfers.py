@@ -27,15 +27,15 @@ from agentd.worker.commit.requests import CallRequest
 from agentd.worker.executors.executor import EndedCall
 from agentd.worker.executors.value_folder import ValueFolder, delete, ids_of
 from agentd.worker.inbox import Inbox
+from flowctl.base.failpoints import reach
+from flowctl.base.system.backoff import Backoff
+from flowctl.base.system.polling import poll
 from flowctl.errors import FlowError, Malformed, NotFound, TooLarge
-from flowctl.failpoints import reach
 from flowctl.model.calls.canvas import BOUND
 from flowctl.model.calls.messages import Failure
 from flowctl.portable.formats.references import MARK, SIGN, full_size, ids_in
 from flowctl.services.control import Control
 from flowctl.services.values.transfers import RENEWAL, delete_expired
-from flowctl.system.backoff import Backoff
-from flowctl.system.polling import poll
 
 log = logging.getLogger(__name__)
 

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 from starlette.requests import ClientDisconnect, Request
 
+from flowctl.base.text.environments import covers
 from flowctl.client.session import ClientSession
 from flowctl.errors import Denied, NotFound, TimedOut, TooLarge
 from flowctl.model.addresses import address_of
@@ -14,7 +15,6 @@ from flowctl.model.cluster.access import Right, Token
 from flowctl.model.ids import CallId, is_id
 from flowctl.services.access import tokens
 from flowctl.services.calls.known_access import KnownAccess
-from flowctl.text.environments import covers
 
 
 @dataclass(frozen=True, slots=True)

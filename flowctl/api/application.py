@@ -27,10 +27,10 @@ from flowctl.api.reading import ReadHandlers
 from flowctl.api.rollouts import rollout_routes
 from flowctl.api.streams import Streams
 from flowctl.api.webhooks import WebhookHandler
+from flowctl.base.clock import within
+from flowctl.base.exit_codes import DENIED, TIMEOUT
 from flowctl.client.session import ClientSession
-from flowctl.clock import within
 from flowctl.errors import FlowError
-from flowctl.exit_codes import DENIED, TIMEOUT
 from flowctl.features.monitoring.routes.metrics import MetricsHandler
 from flowctl.model.calls.approvals import LINK_PATH
 from flowctl.model.cluster.access import Right

@@ -13,14 +13,14 @@ import msgspec
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 
-from flowctl import decoding
 from flowctl.api.access import Limits, body_of, call_id_of, check, token_of
 from flowctl.api.problems import status_of
+from flowctl.base import decoding
 from flowctl.client.session import ClientSession
 from flowctl.errors import FlowError, InvalidInput, NotFound, Refused
 from flowctl.model.calls.approvals import MAX_COMMENT, Approval, Verdict
 from flowctl.model.cluster.access import Right
-from flowctl.render.calls.approvals import value_text
+from flowctl.output.render.calls.approvals import value_text
 from flowctl.services.calls import approvals
 
 _VERDICTS = {"approve": Verdict.APPROVED, "reject": Verdict.REJECTED}

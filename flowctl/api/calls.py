@@ -24,8 +24,9 @@ from flowctl.api.documents import json_response
 from flowctl.api.problems import RejectedInput, response_of, result_address
 from flowctl.api.reading import scope_control
 from flowctl.api.streams import END, EVENT_STREAM, Streams, start_of
+from flowctl.base.clock import within
+from flowctl.base.text.approval_links import hide_links_in_chunks
 from flowctl.client.session import ClientSession
-from flowctl.clock import within
 from flowctl.errors import Denied, InvalidInput, NotFound, TimedOut, Unavailable
 from flowctl.model.addresses import Address, address_of, split_address
 from flowctl.model.calls.call_queries import Cancelled, CancelledCall
@@ -37,9 +38,9 @@ from flowctl.model.calls.values import NULL, unmarked_value
 from flowctl.model.cluster.access import Right, Role, Token
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
+from flowctl.output.render.basics.table import VERSION, builtin
 from flowctl.portable.formats.references import MARK
 from flowctl.portable.tasks.run_summaries import RunSummary
-from flowctl.render.basics.table import VERSION, builtin
 from flowctl.services.calls import calls, cancellations, http_bodies, queued, run_summaries
 from flowctl.services.calls.known_access import KnownAccess
 from flowctl.services.calls.outcomes import MissingCall
@@ -54,7 +55,6 @@ from flowctl.services.outages import sending
 from flowctl.services.records import send_warnings
 from flowctl.services.runs import tagged_cancellations
 from flowctl.services.values.payloads import content
-from flowctl.text.approval_links import hide_links_in_chunks
 
 T = TypeVar("T")
 _WAIT = re.compile(r"(?:^|,)\s*wait\s*=\s*(\d+)", re.IGNORECASE)

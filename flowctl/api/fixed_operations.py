@@ -10,8 +10,8 @@ from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import MAX_TERM
 from flowctl.model.networks import webhooks
 from flowctl.model.states import CallStatus
+from flowctl.output.render.basics.kinds import KINDS
 from flowctl.portable.tasks.tags import MAX_TAGS, NAME
-from flowctl.render.basics.kinds import KINDS
 
 Schema = dict[str, Any]
 

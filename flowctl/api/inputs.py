@@ -10,9 +10,9 @@ from collections.abc import Sequence
 
 import msgspec
 
-from flowctl import decoding
 from flowctl.api.openapi import requires_body, takes_text
 from flowctl.api.problems import RejectedInput
+from flowctl.base import decoding
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.joining import needs, takes
 from flowctl.model.calls.messages import Payload

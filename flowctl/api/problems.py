@@ -7,7 +7,7 @@ from http import HTTPStatus
 from msgspec import json
 from starlette.responses import Response
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
 from flowctl.errors import (
     CallFailed,
     FlowError,
@@ -17,7 +17,7 @@ from flowctl.errors import (
     RecipeError,
     TooLarge,
 )
-from flowctl.render.basics.table import Document
+from flowctl.output.render.basics.table import Document
 from flowctl.services.calls.http_bodies import UnsupportedType
 
 _STATUSES = {

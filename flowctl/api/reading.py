@@ -14,20 +14,21 @@ from starlette.responses import Response
 
 from flowctl.api.access import call_id_of, check, token_of
 from flowctl.api.documents import json_response
+from flowctl.base.text.environments import name_in
 from flowctl.client.session import ClientSession
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.tags import selector
 from flowctl.model.cluster.access import Right, Token
 from flowctl.model.states import CallStatus
-from flowctl.presenters import kinds
-from flowctl.presenters.selection import Selection
+from flowctl.output.presenters import kinds
+from flowctl.output.presenters.selection import Selection
+from flowctl.output.render.basics.kinds import kind_of
+from flowctl.output.render.basics.table import VERSION, Document, builtin, listing, single
+from flowctl.output.render.calls.call_tables import messages
+from flowctl.output.render.calls.failures import explanations
+from flowctl.output.render.calls.found_runs import found_runs
 from flowctl.recipe.syntax.times import moment
-from flowctl.render.basics.kinds import kind_of
-from flowctl.render.basics.table import VERSION, Document, builtin, listing, single
-from flowctl.render.calls.call_tables import messages
-from flowctl.render.calls.failures import explanations
-from flowctl.render.calls.found_runs import found_runs
 from flowctl.services.calls import failures, replays
 from flowctl.services.control import Control
 from flowctl.services.logs import logs, remote_logs
@@ -36,7 +37,6 @@ from flowctl.services.queues import queues
 from flowctl.services.records.call_selectors import selecting
 from flowctl.services.records.tagged_lines import with_tags
 from flowctl.services.runs import found_runs as search
-from flowctl.text.environments import name_in
 
 MAX_ROWS = 1000
 ROWS = 100

@@ -12,13 +12,13 @@ from starlette.routing import Route
 from flowctl.api.access import check, token_of
 from flowctl.api.approvals import comment_of
 from flowctl.api.documents import json_response
+from flowctl.base.text.environments import name_in
 from flowctl.client.session import ClientSession
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.rollouts import RolloutState
-from flowctl.render.basics.table import single
-from flowctl.render.networks.rollouts import rollout_sheet
+from flowctl.output.render.basics.table import single
+from flowctl.output.render.networks.rollouts import rollout_sheet
 from flowctl.services.networks import rollouts
-from flowctl.text.environments import name_in
 
 
 def rollout_routes(session: ClientSession) -> list[Route]:

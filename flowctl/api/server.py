@@ -18,13 +18,13 @@ from starlette.types import ASGIApp
 from flowctl.api.access import Limits as Limits
 from flowctl.api.application import application
 from flowctl.api.streams import Streams
+from flowctl.base.config.settings import Settings
+from flowctl.base.daemons import systemd
+from flowctl.base.system.polling import poll
 from flowctl.client.session import ClientSession
-from flowctl.config.settings import Settings
 from flowctl.errors import FlowError, Misconfigured
-from flowctl.process import systemd
 from flowctl.services.calls.known_access import RENEWAL, KnownAccess
 from flowctl.services.outages import sending
-from flowctl.system.polling import poll
 
 _THREADS = 32
 """Threads that wait for the database and the broker."""

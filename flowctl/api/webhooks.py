@@ -19,8 +19,8 @@ from starlette.responses import PlainTextResponse, Response
 from flowctl.api import inputs
 from flowctl.api.access import Limits, SlowRequest, body_of
 from flowctl.api.problems import problem, status_of
+from flowctl.base.clock import within
 from flowctl.client.session import ClientSession
-from flowctl.clock import within
 from flowctl.errors import FlowError, Misconfigured, NotFound, PublishFailed
 from flowctl.model.calls.webhook_signatures import InvalidSignature
 from flowctl.model.networks.flow import Socket

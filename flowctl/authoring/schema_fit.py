@@ -10,8 +10,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from math import inf
 from typing import Any
 
+from flowctl.base.text.formatting import plural
 from flowctl.model.networks.naming import nearest
-from flowctl.text.formatting import plural
 
 _JSON_TYPES = {str: "string", bool: "boolean", int: "integer", float: "number", type(None): "null"}
 _FORMATS = {"date", "date-time", "time", "duration", "decimal", "uuid"}

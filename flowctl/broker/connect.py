@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
+from flowctl.base.config.passwords import Candidates
+from flowctl.base.config.settings import redact
+from flowctl.base.lazy_modules import deferring
 from flowctl.broker.base import Broker
-from flowctl.config.passwords import Candidates
-from flowctl.config.settings import redact
 from flowctl.errors import Misconfigured
-from flowctl.lazy_modules import deferring
 from flowctl.model.addresses import QueueName
 
 CONNECT_TIMEOUT = 15.0
@@ -63,8 +63,8 @@ def embedded_path(url: str) -> Path:
 
 
 def _open_embedded(url: str, name: str, connect_timeout: float) -> Broker:
+    from flowctl.base.system.write_lock import check_sqlite
     from flowctl.broker.embedded.broker import EmbeddedBroker
-    from flowctl.process.write_lock import check_sqlite
 
     check_sqlite()
     return EmbeddedBroker(embedded_path(url), name=name, connect_timeout=connect_timeout)

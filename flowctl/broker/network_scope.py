@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
+from flowctl.base.text.environments import covers
 from flowctl.broker.base import Broker, Depth, Envelope, QueuePosition
 from flowctl.errors import NotFound
 from flowctl.model.addresses import QueueName, network_of
 from flowctl.model.calls.messages import Message
-from flowctl.text.environments import covers
 
 
 class ScopedBroker:

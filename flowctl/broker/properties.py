@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 import msgspec
 from msgspec import structs
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import Malformed, TooLarge
 from flowctl.model.calls.messages import Gather, Message, Outgoing
 from flowctl.model.calls.values import JSON, Value, check_size

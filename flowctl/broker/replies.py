@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import msgspec
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.model.addresses import QueueName, SocketName
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import Failure, Message, Outgoing

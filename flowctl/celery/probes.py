@@ -8,9 +8,9 @@ from itertools import islice
 from traceback import walk_stack
 from typing import Any
 
+from flowctl.base.clock import OutageWait, during_outage, within
 from flowctl.celery.cluster import CLUSTER
 from flowctl.celery.outages import Outage, Unconfirmed, raise_outage
-from flowctl.clock import OutageWait, during_outage, within
 from flowctl.errors import BrokerUnavailable, Denied, Unavailable
 from flowctl.model.addresses import QueueName
 from flowctl.services.control import current_revision

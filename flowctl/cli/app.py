@@ -11,7 +11,9 @@ from typing import Annotated, Any, NoReturn
 
 import typer
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
+from flowctl.base.config.settings import CLIENT_CONTEXT
+from flowctl.base.system import ssh_calls
 from flowctl.cli.command_list import COMMANDS, DAILY
 from flowctl.cli.frame.flags import Color, Flags, OutputFormat, hoist
 from flowctl.cli.frame.interrupts import reliable_interrupts
@@ -21,9 +23,7 @@ from flowctl.cli.frame.report import out_of_memory, report_crash, report_error, 
 from flowctl.cli.frame.session import BEFORE_COMMAND, Session, session_of
 from flowctl.cli.frame.streams import is_unwritable, mute, open_all
 from flowctl.cli.frame.typer_internals import CommandLineError
-from flowctl.config.settings import CLIENT_CONTEXT
 from flowctl.errors import FlowError
-from flowctl.system import ssh_calls
 
 
 class Root(LazyGroup):

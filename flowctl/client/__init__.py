@@ -20,7 +20,7 @@ uses, so both do the same; `docs/reference/client.md` shows all of it.
 
 from typing import TYPE_CHECKING
 
-from flowctl.lazy_modules import load_on_first_use
+from flowctl.base.lazy_modules import load_on_first_use
 
 if TYPE_CHECKING:
     from flowctl.client.flow import Flow

@@ -23,11 +23,17 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Generic, NamedTuple, TypeVar
 
+from flowctl.base.config import cluster_use
+from flowctl.base.config.dev_instances import sender_settings
+from flowctl.base.forking import Lock
+from flowctl.base.text.environments import (
+    apply_command,
+    environment_of,
+    in_environment,
+    original_of,
+)
 from flowctl.client.session import FRESH, ClientSession
-from flowctl.config import cluster_use
-from flowctl.config.dev_instances import sender_settings
 from flowctl.errors import InvalidInput, NotFound, Refused
-from flowctl.forking import Lock
 from flowctl.model.networks.flow import Socket
 from flowctl.portable.celery.names import (
     APPLICATION_PREFIX,
@@ -40,7 +46,6 @@ from flowctl.portable.celery.names import (
 from flowctl.services.control import current_revision
 from flowctl.services.networks.sockets import of_applications
 from flowctl.services.outages import LastKnown, needing_database
-from flowctl.text.environments import apply_command, environment_of, in_environment, original_of
 
 _REPORT_TIMEOUT = 30.0
 _REPORT_PAUSE = 0.25
@@ -170,7 +175,7 @@ class ApplicationCluster(ABC, Generic[App]):
             return
         if not _is_undecided(self._by_original(self._networks()), title, original_of(parent), task):
             return
-        from flowctl.system.polling import poll  # few senders need it
+        from flowctl.base.system.polling import poll  # few senders need it
 
         now = self.session.control.clock.monotonic()
         self._report_due = self._report_due or now + _REPORT_TIMEOUT

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.client.values import arguments, payload
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.canvas import Composed

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from contextlib import suppress
 
+from flowctl.base.clock import within
 from flowctl.client.applications import ApplicationCluster
 from flowctl.client.values import arguments
-from flowctl.clock import within
 from flowctl.errors import StateUnavailable
 from flowctl.model.calls.messages import SendOptions
 from flowctl.portable.django.messages import Enqueued, TaskState

@@ -9,6 +9,10 @@ from functools import partial
 from types import MappingProxyType, TracebackType
 from typing import TYPE_CHECKING, Literal, Self
 
+from flowctl.base.clock import within
+from flowctl.base.config.cluster_use import note_use
+from flowctl.base.config.settings import load
+from flowctl.base.text.environments import in_environment
 from flowctl.client import local
 from flowctl.client import rollouts as rollout_handles
 from flowctl.client.handles import Handle, recorded_call
@@ -16,9 +20,6 @@ from flowctl.client.patterns import Pattern
 from flowctl.client.session import ClientSession
 from flowctl.client.sockets import Processor, Socket
 from flowctl.client.values import Duration, delay_seconds, timeout_seconds
-from flowctl.clock import within
-from flowctl.config.cluster_use import note_use
-from flowctl.config.settings import load
 from flowctl.errors import InvalidInput
 from flowctl.model.calls import tags as run_tags
 from flowctl.model.calls.call_queries import CallFilter, Cancelled
@@ -41,7 +42,6 @@ from flowctl.services.networks import (
 from flowctl.services.records import call_selectors
 from flowctl.services.runs import found_runs, replay_plans, tagged_cancellations
 from flowctl.services.waits import waits
-from flowctl.text.environments import in_environment
 
 if TYPE_CHECKING:
     from flowctl.model.calls.causes import Explanation

@@ -12,10 +12,10 @@ from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
+from flowctl.base.clock import within
 from flowctl.client.session import ClientSession
 from flowctl.client.threads import in_thread
 from flowctl.client.values import Duration, timeout_seconds, value_of
-from flowctl.clock import within
 from flowctl.errors import InvalidInput, Malformed, NotFound, Refused, TimedOut, Unavailable
 from flowctl.model.addresses import address_of
 from flowctl.model.calls import approvals as decisions
@@ -25,12 +25,12 @@ from flowctl.model.calls.values import NULL, Value
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket as Record
 from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.output.render.calls import traces
 from flowctl.portable.converters.scalar_types import Converter, Mismatch
 from flowctl.portable.formats.references import MARK
 from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.tasks import handles
 from flowctl.portable.tasks.handles import DeclaredTask, T_co
-from flowctl.render.calls import traces
 from flowctl.services import waiting
 from flowctl.services.calls import (
     approvals,

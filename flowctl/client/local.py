@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from os import PathLike
 from typing import Any
 
+from flowctl.base.config.settings import load
 from flowctl.client.local_warnings import warn_once
 from flowctl.client.values import payload, value_of
-from flowctl.config.settings import load
 from flowctl.errors import CallFailed, InvalidInput, TimedOut
 from flowctl.model.calls.calls import Call
 from flowctl.model.local_run import Ending, LocalRunOrder, SocketInputs

@@ -26,6 +26,7 @@ from typing import Any, Self, TypeVar
 
 from msgspec.structs import replace
 
+from flowctl.base.config import cluster_use
 from flowctl.client.approvals import ApprovalClient
 from flowctl.client.compositions import app_of, canvas_of
 from flowctl.client.handles import Approval, Handle, Trace, approvals_of, recorded_call
@@ -44,7 +45,6 @@ from flowctl.client.values import (
     timeout_seconds,
     value_of,
 )
-from flowctl.config import cluster_use
 from flowctl.errors import CallFailed, InvalidInput, Refused, TimedOut
 from flowctl.model.addresses import address_of, split_name
 from flowctl.model.calls.approvals import Verdict

@@ -9,6 +9,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.addresses import socket_name, split_name
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SocketSpec
@@ -16,7 +17,6 @@ from flowctl.model.networks.naming import nearest
 from flowctl.portable.celery.messages import BEAT_ENTRY, CELERY
 from flowctl.portable.tasks.app import Task
 from flowctl.services import task_lookup
-from flowctl.text.formatting import first_of
 
 
 def with_schedules(spec: NetworkSpec, chosen: Collection[Task[..., Any] | str]) -> NetworkSpec:

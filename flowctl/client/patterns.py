@@ -21,11 +21,11 @@ from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from copy import copy
 from typing import TYPE_CHECKING, Any, Literal, ParamSpec, Self, TypeAlias, TypeVar, overload
 
+from flowctl.base.clock import within
 from flowctl.client.handles import Handle
 from flowctl.client.streams import AHEAD, aresults, handles, results
 from flowctl.client.threads import in_thread
 from flowctl.client.values import Duration, as_given, delay_seconds, payload, timeout_seconds
-from flowctl.clock import within
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import reference_to
 from flowctl.model.calls.canvas import Funnel, Node, Parallel, Pipeline, Segment, Step

@@ -16,9 +16,10 @@ from contextlib import ExitStack
 from functools import partial
 from typing import NamedTuple
 
-from flowctl.config.settings import Settings
+from flowctl.base.config.settings import Settings
+from flowctl.base.forking import Lock, ProcessBound
+from flowctl.base.text.environments import address_in
 from flowctl.errors import Refused
-from flowctl.forking import Lock, ProcessBound
 from flowctl.model.addresses import address_of, has_network
 from flowctl.model.networks.flow import Socket
 from flowctl.services.calls import calls
@@ -27,7 +28,6 @@ from flowctl.services.control import Control, current_revision, open_control
 from flowctl.services.maintenance import database
 from flowctl.services.networks import sockets
 from flowctl.services.outages import LastKnown, needing_database
-from flowctl.text.environments import address_in
 
 FRESH = 1.0
 """Seconds for which a socket is cached."""

@@ -9,6 +9,7 @@ from datetime import datetime
 from functools import partial
 from typing import Any, Literal, NamedTuple, Self
 
+from flowctl.base.clock import within
 from flowctl.client.handles import Approval, Handle, approvals_of
 from flowctl.client.keywords import OMITTED, Invocation, divide
 from flowctl.client.patterns import Pattern, PatternPart, bind_socket
@@ -16,7 +17,6 @@ from flowctl.client.session import ClientSession
 from flowctl.client.streams import handles
 from flowctl.client.threads import in_thread
 from flowctl.client.values import INSTANT, Duration, as_given, payload, timeout_seconds
-from flowctl.clock import within
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import socket_name, split_name
 from flowctl.model.calls.messages import Payload, SendOptions

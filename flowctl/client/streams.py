@@ -11,11 +11,11 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequenc
 from itertools import islice
 from typing import Any
 
+from flowctl.base.clock import within
 from flowctl.client.handles import Handle
 from flowctl.client.session import ClientSession
 from flowctl.client.threads import in_thread
 from flowctl.client.values import snapshots
-from flowctl.clock import within
 from flowctl.errors import CallFailed, InvalidInput
 from flowctl.model.ids import CallId
 from flowctl.services.calls.outcomes import outcomes

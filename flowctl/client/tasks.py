@@ -8,14 +8,15 @@ from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from flowctl.base.clock import within
+from flowctl.base.config.settings import load
+from flowctl.base.forking import Lock
+from flowctl.base.text.environments import apply_command
 from flowctl.client.handles import Handle, recorded_call
 from flowctl.client.session import ClientSession
 from flowctl.client.threads import in_thread
 from flowctl.client.values import options_of, payload, payload_of, timeout_seconds
-from flowctl.clock import within
-from flowctl.config.settings import load
 from flowctl.errors import NotFound
-from flowctl.forking import Lock
 from flowctl.model.addresses import address_of
 from flowctl.model.calls.messages import SendOptions
 from flowctl.model.networks.flow import Socket
@@ -26,7 +27,6 @@ from flowctl.portable.tasks.sending import Dispatcher, Request
 from flowctl.services.calls import calls, streams
 from flowctl.services.calls.replies import to_pending_call
 from flowctl.services.outages import needing_database, sending
-from flowctl.text.environments import apply_command
 
 if TYPE_CHECKING:
     from flowctl.client.approvals import ApprovalClient

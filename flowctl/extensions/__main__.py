@@ -14,12 +14,12 @@ from typing import Any
 
 import msgspec
 
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.daemons.hardening import end_with_parent, hide
+from flowctl.base.system import entry_points
 from flowctl.errors import Misconfigured
 from flowctl.extensions.kinds import KINDS, Kind, line
 from flowctl.extensions.process import Reply
-from flowctl.process.hardening import end_with_parent, hide
-from flowctl.system import entry_points
 
 _log = logging.getLogger("flowctl.extensions")
 

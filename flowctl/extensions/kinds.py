@@ -6,9 +6,9 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
+from flowctl.base.text.formatting import one_line, plural, printable
 from flowctl.extensions import placement, scaling
 from flowctl.model.networks.naming import LABEL_KEY
-from flowctl.text.formatting import one_line, plural, printable
 
 MOST_FACTS = 50
 LONGEST_TEXT = 300

@@ -16,12 +16,12 @@ from typing import IO, Any
 
 import msgspec
 
-from flowctl import decoding
-from flowctl.clock import SystemClock
+from flowctl.base import decoding
+from flowctl.base.clock import SystemClock
+from flowctl.base.system import procfs
+from flowctl.base.system.backoff import Backoff
+from flowctl.base.text.formatting import duration
 from flowctl.extensions.kinds import Kind, line
-from flowctl.system import procfs
-from flowctl.system.backoff import Backoff
-from flowctl.text.formatting import duration
 
 IMPORT_TIMEOUT = 30.0
 CALL_TIMEOUT = 5.0

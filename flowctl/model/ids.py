@@ -15,7 +15,7 @@ from collections.abc import Iterable
 from datetime import datetime
 from typing import NewType
 
-from flowctl import clock
+from flowctl.base import clock
 from flowctl.portable.tasks.derived_ids import ERA, keyed_id, random_digits
 from flowctl.portable.tasks.derived_ids import derived_id as derived_id
 from flowctl.portable.tasks.derived_ids import descendant_id as descendant_id

@@ -7,7 +7,7 @@ from typing import TypeVar
 import msgspec
 from msgspec import Struct
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.model.calls.comparisons import ComparisonOrder
 from flowctl.model.calls.messages import Outgoing, Payload
 from flowctl.model.summaries import CallRecords

@@ -11,6 +11,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct, structs
 
+from flowctl.base.text.formatting import clock_time
 from flowctl.model.addresses import QueueName, SocketName, processor_of
 from flowctl.model.calls.calls import Call, Event, Result
 from flowctl.model.calls.dropped_sends import DroppedSends
@@ -25,7 +26,6 @@ from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.reservations import Offer
 from flowctl.model.networks.schedule import Schedule
 from flowctl.model.states import ProcessorStatus
-from flowctl.text.formatting import clock_time
 
 Values = Sequence[float | None]
 """A time series; None is a missing measurement."""

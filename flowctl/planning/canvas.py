@@ -15,7 +15,8 @@ from datetime import datetime
 import msgspec
 from msgspec import UNSET, structs
 
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.text.formatting import duration, first_of
 from flowctl.model.calls.canvas import (
     BODY,
     BOUND,
@@ -40,7 +41,6 @@ from flowctl.model.calls.values import JSON, NULL, Value
 from flowctl.model.ids import CallId
 from flowctl.portable.formats.failure_values import FAILURE_MARK
 from flowctl.portable.formats.references import split_list, whole_reference
-from flowctl.text.formatting import duration, first_of
 
 _EMPTY = b"[]"
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from flowctl.base.text.formatting import first_of
 from flowctl.extensions.kinds import KINDS, POLICY, STRATEGY, Kind
 from flowctl.model.cluster.extensions import ExtensionFault, HostExtension, SchedulerExtensions
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.networks.flow import NetworkSpec, Processor
-from flowctl.text.formatting import first_of
 
 EXTENSIONS = "extensions"
 """The name of the check."""

@@ -13,6 +13,7 @@ from datetime import datetime, timedelta
 
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import age, duration, first_of, plural
 from flowctl.model.addresses import (
     QueueName,
     SocketName,
@@ -36,7 +37,6 @@ from flowctl.model.networks.flow import Processor
 from flowctl.model.states import AgentStatus, Desired, WorkerStatus
 from flowctl.planning import extension_findings, written_copies
 from flowctl.planning.health import progress
-from flowctl.text.formatting import age, duration, first_of, plural
 
 DEAD_LETTERS = "dead letters"
 PROGRESS = "progress"

@@ -18,6 +18,7 @@ from itertools import count, product
 
 from msgspec import Struct
 
+from flowctl.base.text.formatting import plural
 from flowctl.extensions.kinds import STRATEGY
 from flowctl.extensions.placement import PlacementRequest, balanced
 from flowctl.model.cluster.fleet import Agent, Deployment
@@ -29,7 +30,6 @@ from flowctl.planning.amounts import Amounts
 from flowctl.planning.desired_concurrency import is_eligible, ready_concurrency, target_concurrency
 from flowctl.planning.free_capacity import FreeCapacity, is_draining, is_gone, takes_new
 from flowctl.planning.shortage import why_exceeded, why_unplaced
-from flowctl.text.formatting import plural
 
 Key = tuple[str, str]
 """Network and name, of a processor or of a deployment."""

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from flowctl.base.text.formatting import first_of
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.cluster.task_users import TaskUsers
 from flowctl.model.networks.flow import ProcessorSpec
-from flowctl.text.formatting import first_of
 
 
 def why_refused(agents: Iterable[Agent], spec: ProcessorSpec) -> str:

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from datetime import datetime
 
+from flowctl.base.text.formatting import first_of, one_line, printable
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.evidence import Side, Sides, SideTotals, evidence_of, sum_of
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.planning.verdict import progress
-from flowctl.text.formatting import first_of, one_line, printable
 
 BY_HAND = "decided by "
 """The beginning of the reason if a person has ended the rollout."""

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import structs
 
+from flowctl.base.text.formatting import first_of, plural, size
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import ProcessorSpec
@@ -15,7 +16,6 @@ from flowctl.planning.amounts import Amounts
 from flowctl.planning.desired_concurrency import is_eligible, is_selected
 from flowctl.planning.free_capacity import FreeCapacity, is_draining
 from flowctl.planning.refused_users import why_refused
-from flowctl.text.formatting import first_of, plural, size
 
 
 def why_unplaced(

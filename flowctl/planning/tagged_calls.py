@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
+from flowctl.base.text.formatting import plural
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import PURGED, REMOVED
 from flowctl.model.calls.runs import RunState, SentCall
 from flowctl.model.calls.tags import Selector, Tag, split_term
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.tasks.derived_ids import is_keyed_id
-from flowctl.text.formatting import plural
 
 Link = tuple[str, str]
 """The IDs of a call and of one that results from it."""

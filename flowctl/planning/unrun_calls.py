@@ -16,6 +16,7 @@ from datetime import datetime
 
 from msgspec import Raw, Struct, json, structs
 
+from flowctl.base.text.formatting import duration
 from flowctl.model.addresses import QueueName, SocketName, dead_queue, queue_of
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import BY_USER, LOST_START
@@ -67,7 +68,6 @@ from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors
 from flowctl.model.networks.flow import Plug, PlugKind, Socket, Track
 from flowctl.model.networks.waits import Join
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.text.formatting import duration
 
 
 class Destination(Struct, frozen=True, kw_only=True):

@@ -19,6 +19,7 @@ from enum import Enum, auto
 from math import exp, log, log1p
 from typing import NamedTuple
 
+from flowctl.base.text.formatting import duration, first_of, plural
 from flowctl.model.cluster.evidence import (
     Evidence,
     SequentialTests,
@@ -38,7 +39,6 @@ from flowctl.planning.comparisons import (
     USUAL_CALLS,
     staked,
 )
-from flowctl.text.formatting import duration, first_of, plural
 
 WITHDRAWAL_ODDS = 2000.0
 """Multiplied by the number of sockets, since each is a chance of a false alarm."""

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from flowctl.base.text.formatting import plural
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import WrittenCopy
 from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
-from flowctl.text.formatting import plural
 
 _REMEDY = (
     "other versions and hosts do not see these files, "

@@ -4,6 +4,6 @@ Most functions take a `Control` (`control.py`). There is one folder for each sub
 beside them serve several subjects.
 """
 
-from flowctl.lazy_modules import load_on_first_use
+from flowctl.base.lazy_modules import load_on_first_use
 
 load_on_first_use(__name__)

@@ -17,6 +17,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import first_of
 from flowctl.model.addresses import network_of
 from flowctl.model.cluster.journal import DesiredState, Difference, Entry, Shift, Trash
 from flowctl.model.ids import new_id
@@ -24,7 +25,6 @@ from flowctl.recipe.changes.change_text import describe_change, renamed_text
 from flowctl.recipe.changes.diff import Changes, diff_renamed, differences
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
-from flowctl.text.formatting import first_of
 
 T = TypeVar("T")
 

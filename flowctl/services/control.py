@@ -20,19 +20,19 @@ from typing import TYPE_CHECKING, NoReturn, cast
 
 from msgspec import structs
 
-from flowctl.clock import Clock, ClusterClock, SystemClock, is_patient
-from flowctl.config import passwords
-from flowctl.config.settings import Settings
-from flowctl.config.ssh_addresses import only_commands
+from flowctl.base.clock import Clock, ClusterClock, SystemClock, is_patient
+from flowctl.base.config import passwords
+from flowctl.base.config.settings import Settings
+from flowctl.base.config.ssh_addresses import only_commands
+from flowctl.base.forking import Lock, ProcessBound, notice
+from flowctl.base.text import environments
 from flowctl.errors import Denied, StateUnavailable
-from flowctl.forking import Lock, ProcessBound, notice
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.access import DAEMONS, Account, Right, Role, Token
 from flowctl.model.cluster.journal import Author
 from flowctl.model.ids import new_id
 from flowctl.model.networks.commit import Checkout
 from flowctl.services import priority_broker, requested_queues
-from flowctl.text import environments
 
 if TYPE_CHECKING:
     from flowctl.broker.base import Broker

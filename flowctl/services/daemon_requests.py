@@ -12,13 +12,13 @@ from typing import Generic, Protocol, Self, TypeVar
 
 import msgspec
 
-from flowctl import decoding
-from flowctl.clock import Clock, time_left
+from flowctl.base import decoding
+from flowctl.base.clock import Clock, time_left
+from flowctl.base.system.backoff import Backoff
+from flowctl.base.system.polling import poll
 from flowctl.model.cluster.requests import Request, RequestKind
 from flowctl.model.ids import new_id
 from flowctl.state.store import Store
-from flowctl.system.backoff import Backoff
-from flowctl.system.polling import poll
 
 T = TypeVar("T")
 _PAUSES = Backoff(0.01, 0.1, factor=1.5)

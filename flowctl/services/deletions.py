@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import Denied, InvalidInput
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.fleet import Deployment
@@ -27,7 +28,6 @@ from flowctl.services.networks import (
 )
 from flowctl.services.queues import backlog, queues
 from flowctl.services.records import call_changes
-from flowctl.text.formatting import first_of, plural
 
 ENVIRONMENT = "environment"
 """A kind that only `delete` has, since it is only a part of the names of networks."""

@@ -8,19 +8,19 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
-from flowctl.config.settings import LINE
-from flowctl.errors import FlowError, InvalidInput, NotFound
-from flowctl.model.addresses import has_network, split_name
-from flowctl.model.networks.naming import nearest
-from flowctl.services.control import Control
-from flowctl.text.environments import (
+from flowctl.base.config.settings import LINE
+from flowctl.base.text.environments import (
     apply_command,
     environment_of,
     in_environment,
     no_copy,
     originals_first,
 )
-from flowctl.text.formatting import first_of
+from flowctl.base.text.formatting import first_of
+from flowctl.errors import FlowError, InvalidInput, NotFound
+from flowctl.model.addresses import has_network, split_name
+from flowctl.model.networks.naming import nearest
+from flowctl.services.control import Control
 
 if TYPE_CHECKING:
     from flowctl.model.networks.words import Words

@@ -11,11 +11,11 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import TYPE_CHECKING, Any
 
+from flowctl.base.text.formatting import with_article
 from flowctl.errors import InvalidInput
 from flowctl.model.states import Desired
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
-from flowctl.text.formatting import with_article
 
 if TYPE_CHECKING:
     from flowctl.model.calls.call_queries import CancelledCall

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Generic, TypeVar
 
-from flowctl.clock import OutageWait, during_outage, within
+from flowctl.base.clock import OutageWait, during_outage, within
 from flowctl.errors import Denied, FlowError, Misconfigured, StateUnavailable
 from flowctl.services.control import Control
 

@@ -19,8 +19,9 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
 
+from flowctl.base.clock import Clock
+from flowctl.base.system.polling import poll
 from flowctl.broker.base import Broker, Depth, Envelope, QueuePosition, QueueSpec
-from flowctl.clock import Clock
 from flowctl.errors import BrokerDenied, FlowError, NotFound
 from flowctl.model.addresses import (
     LEADER_QUEUE,
@@ -33,7 +34,6 @@ from flowctl.model.addresses import (
 )
 from flowctl.model.calls.messages import LOW, PRIORITIES, Message, Outgoing, rank_of
 from flowctl.model.calls.received_messages import ReceivedMessages
-from flowctl.system.polling import poll
 
 if TYPE_CHECKING:
     from flowctl.state.store import Store

@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 
+from flowctl.base.clock import Clock, time_left
 from flowctl.broker.base import Broker, QueuePosition, QueueSpec
-from flowctl.clock import Clock, time_left
 from flowctl.errors import BrokerUnavailable, NotFound, Refused
 from flowctl.model.addresses import QueueName, is_trash, network_of
 from flowctl.model.calls.messages import Message

@@ -5,6 +5,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
+from flowctl.base.text.environments import (
+    PRODUCTION,
+    apply_command,
+    environment_of,
+    no_copy,
+    originals_first,
+)
+from flowctl.base.text.formatting import first_of, with_article
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.addresses import (
     Address,
@@ -20,14 +28,6 @@ from flowctl.model.networks.naming import nearest
 from flowctl.model.networks.words import OF_APPS, OF_RECIPES
 from flowctl.services.control import Control
 from flowctl.services.object_names import missing_network, words
-from flowctl.text.environments import (
-    PRODUCTION,
-    apply_command,
-    environment_of,
-    no_copy,
-    originals_first,
-)
-from flowctl.text.formatting import first_of, with_article
 
 
 def named(control: Control, network: str, name: str) -> Socket | None:

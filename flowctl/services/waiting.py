@@ -9,11 +9,11 @@ from contextvars import Context
 
 from msgspec import Struct
 
-from flowctl.clock import Clock, until_deadline, within
+from flowctl.base.clock import Clock, until_deadline, within
+from flowctl.base.system.backoff import Backoff
+from flowctl.base.system.polling import poll
+from flowctl.base.system.progress_lines import ProgressLines
 from flowctl.errors import FlowError, Refused, TimedOut
-from flowctl.system.backoff import Backoff
-from flowctl.system.polling import poll
-from flowctl.system.progress_lines import ProgressLines
 
 LONGER = "increase --timeout"
 PAUSES = Backoff(0.005, 0.1, factor=1.5)

@@ -9,12 +9,12 @@ import shutil
 from contextlib import suppress
 from pathlib import Path
 
+from flowctl.base.system import processes
+from flowctl.base.text.formatting import size
 from flowctl.errors import Refused
 from flowctl.state.db.database import Repository, reading, snapshot, telemetry_writing
 from flowctl.state.fleet.fleet import Fleets
 from flowctl.state.schema import Schema
-from flowctl.system import processes
-from flowctl.text.formatting import size
 
 STEP = 2000
 """Pages that one transaction returns; other writers wait for it."""

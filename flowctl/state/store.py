@@ -11,10 +11,10 @@ from contextlib import suppress
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from flowctl.clock import Clock, SystemClock
-from flowctl.config.passwords import Candidates
+from flowctl.base.clock import Clock, SystemClock
+from flowctl.base.config.passwords import Candidates
+from flowctl.base.forking import Lock
 from flowctl.errors import Misconfigured, SchemaMismatch, StateDenied
-from flowctl.forking import Lock
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -15,12 +15,12 @@ from queue import SimpleQueue
 
 from textual.app import App
 
-from flowctl.clock import Clock, SystemClock
-from flowctl.config.contexts import DEFAULT
-from flowctl.config.settings import Settings, load
+from flowctl.base.clock import Clock, SystemClock
+from flowctl.base.config.contexts import DEFAULT
+from flowctl.base.config.settings import Settings, load
 from flowctl.errors import Denied
 from flowctl.model.cluster.access import Role, Token
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control, open_control
 from flowctl.tui.commands import user_config
 from flowctl.tui.commands.user_config import UserConfig

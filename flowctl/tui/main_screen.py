@@ -29,8 +29,8 @@ from flowctl.features.editor.views.trial_runner import TrialRunner
 from flowctl.features.monitoring.views.alert_notifier import AlertNotifier
 from flowctl.model.local_run import Trial
 from flowctl.model.networks.words import Words
-from flowctl.render.basics.lines import Line
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import Line
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.editing.draft_store import DraftStore, folder_of
 from flowctl.tui.commands import switch_context
 from flowctl.tui.commands.action_runner import ActionRunner

@@ -15,13 +15,13 @@ from math import inf
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
+from flowctl.base.system import entry_points
 from flowctl.extensions.kinds import POLICY, STRATEGY, Kind
 from flowctl.extensions.process import ExtensionFailed, ExtensionProcess
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.extensions import ExtensionFault, SchedulerExtensions
 from flowctl.services.control import Control
-from flowctl.system import entry_points
 
 log = logging.getLogger(__name__)
 

@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import TypeVar
 
-from flowctl.clock import within
+from flowctl.base.clock import within
 from flowctl.model.cluster.fleet import Agent, Deployment, Worker
 from flowctl.model.cluster.placement import Fleet
 from flowctl.model.states import AgentStatus, Desired

@@ -7,7 +7,8 @@ from collections.abc import Sequence
 
 from msgspec import Struct, structs
 
-from flowctl import failpoints
+from flowctl.base import failpoints
+from flowctl.base.text.formatting import plural
 from flowctl.extensions.kinds import STRATEGY
 from flowctl.model.addresses import address_of
 from flowctl.model.calls.calls import Event
@@ -20,7 +21,6 @@ from flowctl.planning.moving.mover import Mover, MovingPlan
 from flowctl.planning.placement import PlacementPlan
 from flowctl.services.control import Control
 from flowctl.services.leader.fleet_cache import FleetCache
-from flowctl.text.formatting import plural
 from schedulerd.fleet import fleet_health
 from schedulerd.fleet.copies import CopyUpdater
 from schedulerd.fleet.extensions import ExtensionReporter

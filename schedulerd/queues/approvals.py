@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from math import inf
 
-from flowctl.failpoints import reach
+from flowctl.base.failpoints import reach
 from flowctl.model.addresses import QueueName
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.services.control import Control

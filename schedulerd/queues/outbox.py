@@ -15,13 +15,13 @@ from datetime import datetime, timedelta
 
 import msgspec
 
+from flowctl.base.daemons.time_scale import scaled
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import PublishFailed
 from flowctl.model.addresses import NO_QUEUE, live_queue, network_of, parked_queue
 from flowctl.model.calls.call_events import ORPHANED
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Outgoing
-from flowctl.process.time_scale import scaled
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.networks import renamed_queues

@@ -15,10 +15,10 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.failpoints import reach
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import BrokerUnavailable, Denied, FlowError, NotFound, StateUnavailable
-from flowctl.failpoints import reach
 from flowctl.model.addresses import QueueName, is_trash, network_of, parked_queue
 from flowctl.model.calls.messages import Message
 from flowctl.model.cluster.queue_requests import (

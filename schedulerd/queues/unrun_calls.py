@@ -25,6 +25,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from math import inf
 
+from flowctl.base.daemons.time_scale import scaled
 from flowctl.errors import NotFound
 from flowctl.model.addresses import QueueName, is_dead
 from flowctl.model.calls.messages import Message
@@ -33,7 +34,6 @@ from flowctl.model.cluster.journal import Trash
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
 from flowctl.planning import socket_state
-from flowctl.process.time_scale import scaled
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import CachedFlows, FlowCache
 from flowctl.services.networks import renamed_queues

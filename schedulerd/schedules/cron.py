@@ -19,7 +19,7 @@ from math import inf
 
 from msgspec.structs import replace
 
-from flowctl import failpoints
+from flowctl.base import failpoints
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import QueueName, socket_queue
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions

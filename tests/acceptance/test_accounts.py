@@ -17,10 +17,10 @@ import pytest
 from pika.adapters.blocking_connection import BlockingChannel
 from pika.exceptions import AMQPError, ChannelClosedByBroker, ProbableAuthenticationError
 
+from flowctl.base.config.settings import load
+from flowctl.base.exit_codes import CONFLICT, DENIED, NOT_FOUND
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.management.management import RabbitAccounts
-from flowctl.config.settings import load
-from flowctl.exit_codes import CONFLICT, DENIED, NOT_FOUND
 from flowctl.model.cluster.access import RIGHTS, Role
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.services.access import accounts

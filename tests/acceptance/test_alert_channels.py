@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
 from tests.accounts import AccountCluster
 from tests.cluster import Cluster, until
 from tests.network_driver import stage

@@ -16,10 +16,10 @@ from pathlib import Path
 import pytest
 
 from flowctl import CallFailed, Flow, funnel, parallel, pipeline, segment
+from flowctl.base.system.backoff import Backoff
 from flowctl.client import Pattern
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import replies
-from flowctl.system.backoff import Backoff
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.cluster_fixtures import BACKENDS, start_cluster
 from tests.network_driver import STEPS, Stage, stage

@@ -10,7 +10,7 @@ from datetime import datetime
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.services.daemons import local_daemons
 from tests.cluster import until
 from tests.command import ROOT, TIMEOUT, Command, processes_in

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.model.networks.flow import Task
 from flowctl.state.store import open_store
 from tests.command import Command

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
 from tests.command import ROOT, TIMEOUT, Answer, Command
 
 RECIPE = (

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import Settings, load
+from flowctl.base.config.settings import Settings, load
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import recipes
 from flowctl.services.queues import queues

@@ -13,8 +13,8 @@ import psycopg2
 import pytest
 from pika.exceptions import ChannelClosedByBroker
 
-from flowctl.config.settings import load
-from flowctl.exit_codes import DENIED, NOT_FOUND
+from flowctl.base.config.settings import load
+from flowctl.base.exit_codes import DENIED, NOT_FOUND
 from flowctl.model.ids import CallId
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.networks import webhook_addresses

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.services.daemons import local_daemons, orphaned_workers
 from tests.cluster import until
 from tests.command import TIMEOUT, Command, processes_in

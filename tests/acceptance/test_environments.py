@@ -13,7 +13,7 @@ from pathlib import Path
 import psycopg2
 import pytest
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
 from flowctl.broker.base import QueueSpec
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.call_queries import CallFilter

@@ -12,8 +12,8 @@ from typing import Any
 import psutil
 import pytest
 
+from flowctl.base.system import procfs
 from flowctl.features.monitoring.services import overview
-from flowctl.system import procfs
 from tests.cluster import Cluster, until
 from tests.cluster_fixtures import start_cluster
 from tests.forked_pool import OPENMP, need_openmp

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
-from flowctl.render.basics.kinds import KINDS, plural_of
+from flowctl.base.config.settings import load
+from flowctl.output.render.basics.kinds import KINDS, plural_of
 from tests.api import Api
 from tests.cluster_fixtures import BACKENDS, start_cluster
 from tests.command import Command

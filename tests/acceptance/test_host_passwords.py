@@ -13,12 +13,12 @@ from pathlib import Path
 import psycopg2
 import pytest
 
+from flowctl.base.clock import within
+from flowctl.base.config import passwords
+from flowctl.base.config.addresses import with_login
+from flowctl.base.config.settings import known_contexts, load
+from flowctl.base.config.url_files import files_in, without_files
 from flowctl.broker.connect import open_broker
-from flowctl.clock import within
-from flowctl.config import passwords
-from flowctl.config.addresses import with_login
-from flowctl.config.settings import known_contexts, load
-from flowctl.config.url_files import files_in, without_files
 from flowctl.errors import Denied, Unavailable
 from flowctl.features.hosts.services import host_logins, host_passwords
 from flowctl.features.monitoring.services import certificates

@@ -212,7 +212,7 @@ def test_host_is_installed_serves_is_upgraded_and_uninstalled_cleanly(
 
     # A new version restarts the agent; then it replaces the worker.
     renewed = upgrade(
-        cluster, changed_flowctl(tmp_path / "new", "flowctl/clock.py", "# renewed\n"), name
+        cluster, changed_flowctl(tmp_path / "new", "flowctl/base/clock.py", "# renewed\n"), name
     )
     assert renewed.returncode == 0, renewed.stderr
     (upgraded,) = json.loads(renewed.stdout)["items"]

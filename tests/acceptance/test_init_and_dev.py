@@ -14,11 +14,11 @@ from pathlib import Path
 import pytest
 import requests
 
-from flowctl.config.paths import find_paths
+from flowctl.base.config.paths import find_paths
+from flowctl.base.system.polling import poll
 from flowctl.errors import InvalidInput
 from flowctl.services.daemons import distribution, local_daemons
 from flowctl.services.local import projects
-from flowctl.system.polling import poll
 from tests.cluster import until
 from tests.pages import ROOT
 

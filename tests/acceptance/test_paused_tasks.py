@@ -10,7 +10,7 @@ import pytest
 
 from flowctl import Flow
 from flowctl.model.calls.run_folding import Unfolding
-from flowctl.render.calls.waterfall import terminal_lines
+from flowctl.output.render.calls.waterfall import terminal_lines
 from flowctl.services.control import open_control
 from flowctl.services.runs.traced_runs import RunReader
 from tests.cluster import TIMEOUT, Cluster, until

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from flowctl import CallFailed, Flow, exit_codes
+from flowctl import CallFailed, Flow
+from flowctl.base import exit_codes
 from flowctl.errors import Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Refused
 from flowctl.model.cluster.journal import Author
 from flowctl.services.access import secret_values

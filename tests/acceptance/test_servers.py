@@ -15,7 +15,7 @@ from pathlib import Path
 import psutil
 import pytest
 
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.model.cluster.requests import FOR_AGENTS
 from flowctl.model.states import AgentStatus
 from tests.accounts import AccountCluster

@@ -23,7 +23,7 @@ import psutil
 import pytest
 
 import flowctl
-from flowctl import exit_codes
+from flowctl.base import exit_codes
 from tests import warm_cli
 from tests.cluster import TIMEOUT, Cluster, has_ended, until
 from tests.cluster_fixtures import start_cluster

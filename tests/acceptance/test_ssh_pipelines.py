@@ -22,7 +22,7 @@ from uuid import uuid4
 
 import pytest
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
 from tests import warm_cli
 from tests.cluster import Cluster, until
 from tests.cluster_fixtures import start_cluster

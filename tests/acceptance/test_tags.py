@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from flowctl import Flow, exit_codes
+from flowctl import Flow
+from flowctl.base import exit_codes
 from flowctl.services.records import tags
 from tests.api import Api
 from tests.cluster import Cluster, until

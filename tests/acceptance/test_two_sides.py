@@ -14,10 +14,10 @@ import pytest
 
 from agentd.worker.call.status_file import read_status
 from flowctl import CallFailed
+from flowctl.base.daemons.workers import agent_folder
 from flowctl.client import Flow
 from flowctl.model.cluster.rollouts import Rollout
 from flowctl.model.states import Desired
-from flowctl.process.workers import agent_folder
 from flowctl.services.cluster import socket_pauses
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, canaries, recipes

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from flowctl.config import passwords
+from flowctl.base.config import passwords
 from tests.bare_hosts.administrator import Administrator
 from tests.bare_hosts.machines import ADMIN, Site
 from tests.cluster import until

@@ -28,8 +28,8 @@ from pathlib import Path
 
 import psutil
 
+from flowctl.base.config.settings import load
 from flowctl.broker.base import QueueSpec
-from flowctl.config.settings import load
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec
 from flowctl.model.states import ProcessorStatus
 from flowctl.planning.health import Health

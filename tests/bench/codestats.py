@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.services.control import open_control
 from flowctl.services.local import run_recipe
 from flowctl.services.networks.recipes import read

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import psutil
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.services.control import open_control
 from flowctl.services.networks import recipes
 from tests import screen

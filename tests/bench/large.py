@@ -16,16 +16,16 @@ from typing import Any
 
 import msgspec
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.cluster.reports import AgentBeat
 from flowctl.model.ids import RunId
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
 from flowctl.model.states import AgentStatus
+from flowctl.output.presenters import kinds
+from flowctl.output.presenters.selection import Selection
 from flowctl.planning.placement import plan
-from flowctl.presenters import kinds
-from flowctl.presenters.selection import Selection
 from flowctl.recipe.changes.diff import diff
 from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control

@@ -23,7 +23,7 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.run_folding import Unfolding
 from flowctl.model.ids import derived_id
 from flowctl.model.states import CallStatus
-from flowctl.render.calls.waterfall import terminal_lines
+from flowctl.output.render.calls.waterfall import terminal_lines
 from flowctl.services.control import Control
 from flowctl.services.runs.traced_runs import RunReader
 from flowctl.state.calls.call_rows import WITH_INPUT, call_row

@@ -10,7 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
-from flowctl import Flow, exit_codes
+from flowctl import Flow
+from flowctl.base import exit_codes
 from flowctl.planning.verdict import Action
 from tests import releases as simulated
 from tests.bench.cluster import Cluster

@@ -10,13 +10,13 @@ import time
 from contextlib import ExitStack
 from pathlib import Path
 
+from flowctl.base.system.polling import poll
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.retention import Age
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.records import retention
-from flowctl.system.polling import poll
 from tests.bench.cluster import Cluster
 from tests.bench.figures import Notes
 from tests.bench.idle import RECIPE

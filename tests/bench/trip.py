@@ -12,8 +12,8 @@ from timeit import timeit
 import psutil
 
 from flowctl import Flow
+from flowctl.base.clock import boot_id
 from flowctl.broker.base import QueueSpec
-from flowctl.clock import boot_id
 from flowctl.model.calls.timing import CallTimes
 from flowctl.services.calls import calls
 from flowctl.services.calls.replies import Requester

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.failpoints import POINTS
+from flowctl.base.failpoints import POINTS
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId, new_id
 from tests.chaos.checker import judge

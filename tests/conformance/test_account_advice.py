@@ -8,7 +8,8 @@ from dataclasses import replace
 
 import pytest
 
-from flowctl import LocalFlow, exit_codes
+from flowctl import LocalFlow
+from flowctl.base import exit_codes
 from flowctl.model.cluster.access import Role
 from flowctl.state.store import Store
 from tests.accounts import OWNER, Team

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from msgspec import json
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Denied, Refused
 from flowctl.model.cluster.access import Role, Token
 from flowctl.model.cluster.queue_requests import QueueAction, QueueRequest

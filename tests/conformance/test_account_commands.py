@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Denied
 from flowctl.model.cluster.access import Role
 from flowctl.services.calls import celery_commands

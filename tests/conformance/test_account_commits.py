@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Denied
 from flowctl.model.cluster.access import Role
 from flowctl.model.networks.flow import Source, SourceKind

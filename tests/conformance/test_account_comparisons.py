@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from flowctl import exit_codes
-from flowctl.config.settings import load
+from flowctl.base import exit_codes
+from flowctl.base.config.settings import load
 from flowctl.model.calls.messages import Payload
 from flowctl.model.local_run import SocketInputs
 from flowctl.services.control import open_control

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.base.config.settings import load
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.broker.rabbit.management.permissions import permissions_of
-from flowctl.config.settings import load
 from flowctl.errors import BrokerDenied, StateDenied
 from flowctl.model.calls.held_calls import HeldCall, HoldReason
 from flowctl.model.calls.joining import Arrival, Slot

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Denied, StateDenied
 from flowctl.features.monitoring.services import doctor, why
 from flowctl.model.cluster.access import Role

@@ -9,7 +9,7 @@ import psycopg2
 import pytest
 from msgspec import structs
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.networks.limits import Scale

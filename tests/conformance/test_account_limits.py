@@ -11,8 +11,8 @@ import psycopg2
 import pytest
 from msgspec import structs, to_builtins
 
-from flowctl import exit_codes
-from flowctl.config.settings import load
+from flowctl.base import exit_codes
+from flowctl.base.config.settings import load
 from flowctl.errors import NotFound
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Event

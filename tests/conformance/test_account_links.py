@@ -9,7 +9,7 @@ from pathlib import Path
 import psycopg2
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import FlowError, StateDenied
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId, RunId

@@ -10,7 +10,7 @@ import psycopg2
 import pytest
 from msgspec import structs
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Conflict, Denied, InvalidInput, NotFound, Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.access import Account, Right, Role

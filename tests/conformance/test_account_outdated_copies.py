@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.model.cluster.access import Role
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.recipe.load.nodes import no_source

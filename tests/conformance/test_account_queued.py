@@ -10,15 +10,15 @@ from typing import cast
 
 import pytest
 
+from flowctl.base.config.settings import load
 from flowctl.broker.base import Broker, Depth, QueueSpec
-from flowctl.config.settings import load
 from flowctl.errors import NotFound
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.run_folding import Unfolding
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import new_id
-from flowctl.presenters import kinds
+from flowctl.output.presenters import kinds
 from flowctl.services.calls import queued
 from flowctl.services.control import Control, LazyBroker, open_control
 from flowctl.services.requested_queues import RequestedQueues

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.features.reports.services import incident_reports
 from flowctl.features.reports.services.incident_reports import ReportRequest
 from flowctl.model.calls.inputs import StoredInput

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.retention import Age
 from flowctl.model.ids import CallId, alone

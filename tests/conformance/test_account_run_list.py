@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.model.calls.messages import Failure
 from flowctl.model.cluster.access import Role
 from flowctl.model.states import CallStatus
-from flowctl.presenters import kinds
-from flowctl.presenters.selection import Selection
+from flowctl.output.presenters import kinds
+from flowctl.output.presenters.selection import Selection
 from flowctl.services.control import open_control
 from tests import approvals, stores
 from tests.accounts import Team

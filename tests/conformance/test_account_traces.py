@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.model.calls.canvas import Step
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.run_folding import Unfolding
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Role
-from flowctl.render.calls.waterfall import terminal_lines
+from flowctl.output.render.calls.waterfall import terminal_lines
 from flowctl.services.control import Control, open_control
 from flowctl.services.runs import run_loader
 from flowctl.services.runs.traced_runs import RunReader

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.model.addresses import dead_queue
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call

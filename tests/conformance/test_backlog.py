@@ -11,7 +11,7 @@ from itertools import product
 import pytest
 from msgspec import structs
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import NotFound, Refused
 from flowctl.features.backup.services import backups
 from flowctl.model.calls.commits import Claim, Finished

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import InvalidInput, Misconfigured, NotFound, Unavailable
 from flowctl.model.calls.messages import Payload
 from flowctl.portable.formats.references import LARGE, ids_in

@@ -13,9 +13,9 @@ from starlette.requests import Request
 from flowctl.api.access import Limits
 from flowctl.api.calls import CallHandlers
 from flowctl.api.streams import Streams
+from flowctl.base.config.settings import load
 from flowctl.client.handles import Handle
 from flowctl.client.session import ClientSession
-from flowctl.config.settings import load
 from flowctl.errors import CallFailed, NotFound
 from flowctl.model.calls.messages import SendOptions
 from flowctl.model.cluster.access import Role

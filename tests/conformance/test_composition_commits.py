@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.cancellation_keys import keys_of
 from flowctl.model.calls.canvas import FAILURE, Deadline, Guard, Parallel

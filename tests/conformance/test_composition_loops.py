@@ -9,10 +9,10 @@ import pytest
 from flowctl import CallFailed, LocalFlow
 from flowctl.errors import NotFound
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.output.render.calls.call_tables import summarize_run
+from flowctl.output.render.calls.callpage import call_lines
+from flowctl.output.render.calls.traces import branches
 from flowctl.planning.lineage import Lineage
-from flowctl.render.calls.call_tables import summarize_run
-from flowctl.render.calls.callpage import call_lines
-from flowctl.render.calls.traces import branches
 from flowctl.services.calls import cancellations, outcomes, queued, replays, results
 from flowctl.state.calls import long_runs
 from flowctl.state.db.database import Database

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Conflict
 from flowctl.recipe.editing import draft as drafted
 from flowctl.services.control import Control, open_control

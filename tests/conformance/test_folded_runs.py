@@ -18,8 +18,8 @@ from flowctl.model.calls.run_nodes import PAGE, RunRecords
 from flowctl.model.calls.run_periods import deciding_path
 from flowctl.model.calls.run_trees import build_tree
 from flowctl.model.states import CallStatus
-from flowctl.render.calls.call_tables import summarize_run
-from flowctl.render.calls.waterfall import FAILED, terminal_lines, timeline
+from flowctl.output.render.calls.call_tables import summarize_run
+from flowctl.output.render.calls.waterfall import FAILED, terminal_lines, timeline
 from flowctl.services.calls import cancellations
 from flowctl.services.runs import run_loader
 from flowctl.services.runs.traced_runs import RunReader

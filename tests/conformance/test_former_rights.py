@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Refused
 from flowctl.model.cluster.access import Right, Role
 from flowctl.services.access import tokens

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
+from flowctl.base.system import processes
 from flowctl.features.monitoring.rules.disk_forecast import forecast
 from flowctl.features.monitoring.services import doctor
 from flowctl.model.cluster.findings import Severity
@@ -18,7 +19,6 @@ from flowctl.model.cluster.retention import DAY
 from flowctl.services.control import Control, open_control
 from flowctl.state.db.drivers import Mode
 from flowctl.state.store import Store
-from flowctl.system import processes
 from schedulerd.policy import Policy
 from schedulerd.retention import retire
 from tests.stores import finished_commit

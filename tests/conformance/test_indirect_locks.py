@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.journal import Author

@@ -11,7 +11,7 @@ import pytest
 from msgspec import structs
 
 from agentd.worker.call.sent_calls import Send, sent_calls
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import NotFound, Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Event

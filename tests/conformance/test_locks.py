@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 from msgspec import structs
 
+from flowctl.base.config.settings import load
 from flowctl.broker.base import QueueSpec
-from flowctl.config.settings import load
 from flowctl.errors import Refused
 from flowctl.features.monitoring.services import why
 from flowctl.model.calls.messages import Payload

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from msgspec import structs
 
+from flowctl.base.config.settings import load
 from flowctl.broker.base import Broker
-from flowctl.config.settings import load
 from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.calls.messages import Outgoing, SendOptions, run_attributes
 from flowctl.model.states import CallStatus

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Unavailable
 from flowctl.features.backup.rules import file_names
 from flowctl.features.backup.services import backups, credentials, logins, nightly

@@ -13,7 +13,7 @@ from unittest.mock import patch
 import pytest
 from msgspec import structs
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import BrokerUnavailable, Denied, NotFound, Refused
 from flowctl.model.addresses import DEAD
 from flowctl.model.calls.call_queries import CallFilter
@@ -22,7 +22,7 @@ from flowctl.model.cluster.reports import SchedulerBeat, WorkerBeat
 from flowctl.model.cluster.retention import Age
 from flowctl.model.ids import new_id
 from flowctl.model.states import AgentStatus, CallStatus, Desired, WorkerStatus
-from flowctl.presenters import kinds
+from flowctl.output.presenters import kinds
 from flowctl.recipe.load.parse import parse
 from flowctl.services.access import tokens
 from flowctl.services.calls import cancellations, queued, replays

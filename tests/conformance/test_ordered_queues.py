@@ -9,9 +9,9 @@ from queue import SimpleQueue
 
 import pytest
 
+from flowctl.base.config.settings import load
 from flowctl.broker.base import Broken, Delivery, QueueSpec
 from flowctl.broker.rabbit import ordered_queues
-from flowctl.config.settings import load
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import new_id
 from flowctl.recipe.load.parse import parse

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.features.monitoring.services import status
 from flowctl.model.cluster.retention import Age
 from flowctl.model.networks.flow import NetworkSpec

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.base.clock import SystemClock
+from flowctl.base.config.settings import load
 from flowctl.broker.base import Broker, QueueSpec
-from flowctl.clock import SystemClock
-from flowctl.config.settings import load
 from flowctl.errors import NotFound
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions
 from flowctl.model.calls.values import NULL

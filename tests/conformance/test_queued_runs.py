@@ -7,7 +7,7 @@ from unittest.mock import patch
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import Outgoing, SendOptions
 from flowctl.model.calls.run_folding import Unfolding
@@ -16,7 +16,7 @@ from flowctl.model.calls.runs import RunStatus
 from flowctl.model.ids import new_id
 from flowctl.model.networks.flow import NetworkSpec, Track
 from flowctl.model.states import CallStatus
-from flowctl.render.calls import run_lists
+from flowctl.output.render.calls import run_lists
 from flowctl.services.calls import calls
 from flowctl.services.control import open_control
 from flowctl.services.queues import backlog, queues, unrun_calls

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.model.calls.call_events import Mark
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Failure

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.base.config.settings import load
 from flowctl.broker.base import QueueSpec
-from flowctl.config.settings import load
 from flowctl.errors import Conflict, Refused
 from flowctl.model.addresses import parked_queue
 from flowctl.model.cluster.journal import Author

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Refused
 from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.cluster.journal import Author

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import NotFound
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.access import Role

@@ -14,11 +14,11 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.run_folding import Unfolding
 from flowctl.model.calls.run_queries import RunFilter, WaitKind
 from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
-from flowctl.presenters import kinds
-from flowctl.presenters.selection import Selection
-from flowctl.render.basics.lines import line
-from flowctl.render.basics.listing import arrange, board, filter_for
-from flowctl.render.calls import run_lists
+from flowctl.output.presenters import kinds
+from flowctl.output.presenters.selection import Selection
+from flowctl.output.render.basics.lines import line
+from flowctl.output.render.basics.listing import arrange, board, filter_for
+from flowctl.output.render.calls import run_lists
 from flowctl.services.calls import cancellations, remedies, replays
 from flowctl.services.records import call_pages
 from flowctl.services.runs import run_calls, run_list, run_loader

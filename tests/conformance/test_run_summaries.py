@@ -8,8 +8,8 @@ from typing import Any
 
 from flowctl import App, LocalFlow, Retry, parallel
 from flowctl.model.ids import new_id
+from flowctl.output.presenters import kinds
 from flowctl.portable.tasks.run_summaries import Parts
-from flowctl.presenters import kinds
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.state.store import Store
 from tests.scoped_app import BROKEN, PLANS, after, entry, flow, inner, retry, review, waiting, work

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Denied
 from flowctl.model.cluster.access import Role
 from flowctl.model.networks.secret import Secret

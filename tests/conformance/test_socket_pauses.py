@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Conflict
 from flowctl.features.backup.services import backups
 from flowctl.recipe.load.parse import parse

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Conflict, NotFound
 from flowctl.model.calls.approvals import Decision, Verdict
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason

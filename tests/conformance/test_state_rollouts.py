@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Denied, InvalidInput, Refused
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.journal import Author

@@ -7,7 +7,7 @@ from datetime import timedelta
 from flowctl.model.calls.calls import Call
 from flowctl.model.ids import RunId
 from flowctl.model.states import CallStatus
-from flowctl.render.calls.call_tables import summarize_run
+from flowctl.output.render.calls.call_tables import summarize_run
 from flowctl.state.store import Store
 from tests.stores import NOON, call, finished_commit
 

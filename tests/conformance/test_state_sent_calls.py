@@ -8,7 +8,7 @@ from datetime import timedelta
 from msgspec.structs import replace
 
 from agentd.worker.call.sent_calls import Send, sent_calls
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_queries import CallFilter, RunCount
 from flowctl.model.calls.commits import Finished

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus

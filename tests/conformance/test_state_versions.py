@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Denied, NotFound, Refused
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.journal import Author

@@ -14,7 +14,7 @@ import pytest
 
 from agentd.worker.inbox import Inbox
 from agentd.worker.value_transfers import ValueTransfers
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Denied, InvalidInput, Misconfigured, NotFound, Unavailable
 from flowctl.features.backup.services import backups
 from flowctl.model.calls.messages import ObjectPayload, Outgoing, Payload, SendOptions

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from peewee import BooleanField, TextField
 
 from flowctl import state
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import PURGED, Failure
 from flowctl.model.cluster.retention import AGES, Age

@@ -12,9 +12,9 @@ import pytest
 from msgspec import structs
 
 from agentd.worker.commit.timers import TimerThread
+from flowctl.base.config.settings import load
 from flowctl.broker.base import Broker, QueueSpec
 from flowctl.broker.connect import open_broker
-from flowctl.config.settings import load
 from flowctl.errors import BrokerUnavailable, PublishFailed, Refused
 from flowctl.features.monitoring.services import status
 from flowctl.model.calls.messages import SendOptions
@@ -22,7 +22,7 @@ from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import NetworkSpec, Socket
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.presenters import kinds
+from flowctl.output.presenters import kinds
 from flowctl.services.calls import calls, queued
 from flowctl.services.control import Control, LazyBroker, open_control
 from flowctl.services.leader.flow_cache import FlowCache

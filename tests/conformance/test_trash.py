@@ -13,14 +13,14 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Conflict, Refused
 from flowctl.model.addresses import is_trash
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.cluster.journal import Shift
 from flowctl.model.networks.flow import NetworkSpec
-from flowctl.presenters import kinds
-from flowctl.presenters.selection import Selection
+from flowctl.output.presenters import kinds
+from flowctl.output.presenters.selection import Selection
 from flowctl.services import change_log
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import networks, undo
@@ -189,7 +189,7 @@ import os, sys
 from flowctl.services.queues import queues
 from flowctl.services.networks import undo
 from flowctl.services.control import open_control
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 with open_control(load()) as control:
     control = control.for_user("cli", "flowctl test")
     if sys.argv[1] == "purge":

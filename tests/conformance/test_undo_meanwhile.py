@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Conflict
 from flowctl.model.states import Desired
 from flowctl.services.cluster import processors

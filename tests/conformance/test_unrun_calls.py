@@ -13,9 +13,9 @@ from typing import Any
 import pytest
 from msgspec import structs
 
+from flowctl.base.config.settings import load
 from flowctl.client.handles import Handle
 from flowctl.client.session import ClientSession
-from flowctl.config.settings import load
 from flowctl.errors import CallFailed, InvalidInput, NotFound, Refused, TimedOut
 from flowctl.model.addresses import is_trash
 from flowctl.model.calls.call_columns import call_of

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from msgspec import json, structs
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Denied, NotFound, Refused
 from flowctl.model.cluster.access import Role
 from flowctl.model.networks.flow import NetworkSpec, SocketSpec

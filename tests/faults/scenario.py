@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control, open_control
 from tests.chaos import checker, messages

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.failpoints import POINTS
+from flowctl.base.failpoints import POINTS
 
 ROOT = Path(__file__).parents[2]
 

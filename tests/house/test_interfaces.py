@@ -15,7 +15,7 @@ INTERFACES = (
     "tui",
     "api",
     "client",
-    "presenters",
+    "output/presenters",
     *(f"features/*/{role}" for role in ROLES),
 )
 FORBIDDEN = {"broker"} | {

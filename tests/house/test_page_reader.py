@@ -4,11 +4,11 @@ import re
 
 import pytest
 
+from flowctl.base.text.formatting import duration
 from flowctl.cli.frame import progress
 from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
 from flowctl.model.states import ProcessorStatus
 from flowctl.services.local.run_recipe import Progress
-from flowctl.text.formatting import duration
 from tests.page_reader import pattern, without_progress
 
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.clock import within
-from flowctl.config.settings import load
+from flowctl.base.clock import within
+from flowctl.base.config.settings import load
 from flowctl.errors import BrokerUnavailable
 from flowctl.features.alerts.services import alerts
 from flowctl.features.monitoring.jobs.alerts import AlertMonitor

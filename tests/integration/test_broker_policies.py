@@ -8,8 +8,8 @@ from urllib.parse import quote, urlsplit
 
 import requests
 
+from flowctl.base.config.settings import load
 from flowctl.broker.rabbit.arguments import earlier_arguments
-from flowctl.config.settings import load
 from flowctl.errors import PublishFailed
 from flowctl.features.monitoring.services import status
 from flowctl.model.networks.flow import NetworkSpec

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import Settings, load
+from flowctl.base.config.settings import Settings, load
 from flowctl.features.monitoring.services import certificates
 from tests.cluster import until
 from tests.needs import SERVERS, need_program

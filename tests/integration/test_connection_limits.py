@@ -12,8 +12,8 @@ from queue import SimpleQueue
 import psycopg2
 import pytest
 
-from flowctl.clock import within
-from flowctl.config.settings import load
+from flowctl.base.clock import within
+from flowctl.base.config.settings import load
 from flowctl.errors import StateUnavailable
 from flowctl.model.ids import new_id
 from flowctl.services.cluster import connections

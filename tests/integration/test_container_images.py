@@ -19,7 +19,7 @@ from agentd.containers.packages import install
 from agentd.provisioning.builds import BuildLog
 from agentd.provisioning.packages import CodePackages, Packages
 from agentd.provisioning.sources import Code
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.container import Container, Pull
 from flowctl.model.networks.source import Source, SourceKind

@@ -13,8 +13,8 @@ from msgspec import structs
 from agentd.containers import interpreter
 from agentd.environments import build, prune
 from agentd.provisioning.builds import BuildLog
-from flowctl.clock import SystemClock
-from flowctl.config.settings import load
+from flowctl.base.clock import SystemClock
+from flowctl.base.config.settings import load
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import Source, SourceKind
 from tests.agent_transcript import make_assignment

@@ -12,8 +12,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from flowctl.clock import within
-from flowctl.config.settings import load
+from flowctl.base.clock import within
+from flowctl.base.config.settings import load
 from flowctl.errors import StateUnavailable
 from flowctl.features.monitoring.services import status
 from flowctl.services.control import Control, open_control

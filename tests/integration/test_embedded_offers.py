@@ -9,10 +9,10 @@ from socket import SHUT_RDWR
 
 import pytest
 
+from flowctl.base.clock import within
 from flowctl.broker.base import Depth, QueueSpec
 from flowctl.broker.embedded import offer_receiver, offer_sender, sessions
 from flowctl.broker.embedded.broker import EmbeddedBroker
-from flowctl.clock import within
 from flowctl.model.calls.messages import Outgoing
 from tests.freezing import freeze
 from tests.inbox import TIMEOUT, consume_into_inbox, depth, message, publish, until, until_ready

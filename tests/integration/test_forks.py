@@ -32,7 +32,7 @@ _BEGIN = """
 import ctypes, faulthandler, os, signal, sys, threading, time
 from pathlib import Path
 from flowctl.services.control import open_control
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from tests.stores import finished_commit, outgoing
 
 faulthandler.register(signal.SIGUSR1)

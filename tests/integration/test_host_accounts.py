@@ -14,9 +14,9 @@ import msgspec
 import psycopg2
 import pytest
 
+from flowctl.base.config import passwords
+from flowctl.base.config.settings import load
 from flowctl.broker.rabbit.management.management import RabbitAccounts
-from flowctl.config import passwords
-from flowctl.config.settings import load
 from flowctl.errors import BrokerDenied, FlowError, Refused
 from flowctl.features.hosts.rules.host_install import HostConfig, HostFacts
 from flowctl.features.hosts.services import account_change, host_accounts, host_change

@@ -19,8 +19,8 @@ from agentd.supervisor.worker_processes import WorkerProcesses
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.intake import handover
 from agentd.worker.intake.consumer import CALLS, Consumer
+from flowctl.base.config.settings import load
 from flowctl.broker.base import QueueSpec
-from flowctl.config.settings import load
 from flowctl.errors import StateUnavailable
 from flowctl.features.monitoring.services import checks
 from flowctl.model.addresses import LEADER_QUEUE

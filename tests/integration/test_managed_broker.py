@@ -14,10 +14,10 @@ from typing import Any
 import pika
 import pytest
 
+from flowctl.base.config.settings import load
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.connect import open_broker
 from flowctl.broker.rabbit.management.management import RabbitAccounts
-from flowctl.config.settings import load
 from flowctl.errors import BrokerUnavailable, Denied, ForeignQueue, QueueMismatch
 from flowctl.model.ids import new_id
 from flowctl.services.cluster import connections

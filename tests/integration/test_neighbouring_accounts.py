@@ -14,8 +14,8 @@ import psycopg2
 import pytest
 from msgspec import structs
 
+from flowctl.base.config.settings import load
 from flowctl.broker.rabbit.management.management import RabbitAccounts
-from flowctl.config.settings import load
 from flowctl.errors import Conflict, Denied, Refused
 from flowctl.features.hosts.services.host_install import HostOutcome
 from flowctl.features.hosts.services.host_passwords import READY, PasswordChange

@@ -5,7 +5,7 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.calls import calls
 from flowctl.services.control import open_control

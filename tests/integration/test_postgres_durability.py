@@ -8,7 +8,7 @@ from pathlib import Path
 import psycopg2
 from psycopg2.extras import PhysicalReplicationConnection
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.features.monitoring.services import doctor
 from flowctl.services.control import open_control
 

@@ -12,12 +12,12 @@ from typing import Any
 import pika
 import pytest
 
+from flowctl.base.clock import within
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit import topology
 from flowctl.broker.rabbit.arguments import LOST
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.broker.rabbit.channel_script import pause
-from flowctl.clock import within
 from flowctl.errors import BrokerUnavailable, NotFound, PublishFailed, QueueMismatch
 from flowctl.model.ids import new_id
 from tests.earlier_delays import delay_in_broker

@@ -8,9 +8,9 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from flowctl.base.clock import within
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.broker import RabbitBroker
-from flowctl.clock import within
 from flowctl.errors import BrokerUnavailable
 from flowctl.model.ids import new_id
 from tests.inbox import TIMEOUT, consume_into_inbox, outgoing, publish, until

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.base.config.settings import load
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.broker import RabbitBroker
-from flowctl.config.settings import load
 from flowctl.errors import BrokerDenied
 from flowctl.features.monitoring.services import doctor
 from flowctl.model.calls.messages import Message

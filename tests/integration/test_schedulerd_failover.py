@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.base.config.settings import load
 from flowctl.broker.base import QueueSpec
-from flowctl.config.settings import load
 from flowctl.errors import Conflict
 from flowctl.model.addresses import dead_queue
 from flowctl.model.calls.joining import Arrival, Slot

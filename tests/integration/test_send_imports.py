@@ -63,7 +63,7 @@ print(open_store(sys.argv[1]).accounts.current())
 """
 MOST_MODULES = 190
 UNUSED_FOLDERS = re.compile(
-    r"flowctl\.(authoring|cli|extensions|features|planning|recipe|render)\."
+    r"flowctl\.(authoring|cli|extensions|features|output|planning|recipe)\."
     r"|flowctl\.services\.(cluster|daemons|local|queues|sources|waits)\."
 )
 UNUSED_LIBRARIES = {"agentd", "cronsim", "jsonschema_rs", "psutil", "rich", "textual", "typer"}

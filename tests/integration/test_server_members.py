@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.features.alerts.services import alerts
 from flowctl.features.monitoring.jobs import server_members
 from flowctl.features.monitoring.jobs.alerts import AlertMonitor

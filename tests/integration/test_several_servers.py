@@ -10,10 +10,10 @@ from urllib.parse import urlsplit
 
 import pytest
 
+from flowctl.base.config.settings import load, redact
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.connect import open_broker
 from flowctl.broker.rabbit.management.management import RabbitAccounts
-from flowctl.config.settings import load, redact
 from flowctl.errors import BrokerDenied, BrokerUnavailable, Denied, PublishFailed, StateUnavailable
 from flowctl.features.hosts.services.host_install import is_local
 from flowctl.model.ids import new_id

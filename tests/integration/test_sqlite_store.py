@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.base.system.write_lock import Gate
 from flowctl.errors import StateUnavailable
-from flowctl.process.write_lock import Gate
 from flowctl.state.store import Store, open_store
 from tests.inbox import TIMEOUT
 from tests.stores import apply, finished_commit, shop

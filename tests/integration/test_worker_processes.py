@@ -29,8 +29,8 @@ from agentd.machine.inputs import (
 )
 from agentd.supervisor.worker_processes import UNKNOWN_VERSION, WorkerProcesses
 from agentd.supervisor.worker_registry import RegistryEntry, WorkerRegistry
-from flowctl.config.settings import Settings, load
-from flowctl.process import wakeup
+from flowctl.base.config.settings import Settings, load
+from flowctl.base.system import wakeup
 from tests.agent_transcript import make_assignment
 from tests.inbox import TIMEOUT, until
 

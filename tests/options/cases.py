@@ -3,7 +3,7 @@
 A line addresses the network shop of `sample.py`, by full names. `{shop_failed0}` is the ID of a call.
 """
 
-from flowctl.render.basics.kinds import KINDS, plural_of
+from flowctl.output.render.basics.kinds import KINDS, plural_of
 
 _PROCESSOR = (
     "--calls-per-executor 5 --idle-after 5m --run-as ann --reserve-memory 1G --gpu 1 --group g "

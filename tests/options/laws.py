@@ -16,7 +16,7 @@ from typing import Any
 
 import typer
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
 from flowctl.cli.app import app
 from flowctl.cli.command_list import COMMANDS
 from tests.options.cases import LINES, PERMISSIONS, SELECTIONS, SPARES_NETWORKS

@@ -10,7 +10,7 @@ from itertools import product
 import pytest
 from msgspec.structs import replace
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.model.calls.inputs import StoredInput
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import JSON

@@ -28,12 +28,12 @@ from typing import Any
 import pytest
 import typer
 
-from flowctl import clock
+from flowctl.base import clock
+from flowctl.base.system import polling
 from flowctl.cli import app as root
 from flowctl.cli.frame import lazy
 from flowctl.cli.frame.lazy import load as _load
 from flowctl.services.calls.replies import PendingCall
-from flowctl.system import polling
 
 NOW = datetime(2030, 1, 15, 12, 0, 30, tzinfo=UTC)
 Stamps = dict[str, int]

@@ -10,8 +10,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from flowctl.base.config.settings import load
 from flowctl.broker.base import QueueSpec
-from flowctl.config.settings import load
 from flowctl.errors import Conflict, FlowError, Refused
 from flowctl.model.cluster.journal import Author, DesiredState
 from flowctl.model.networks.flow import DeploymentSpec, NetworkSpec, PlugSpec

@@ -10,8 +10,8 @@ from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.drawing.layout import Box
 from flowctl.features.graph.drawing.picture import PictureOptions, draw
 from flowctl.features.graph.views.graph_rendering import Scene, compose
-from flowctl.render.basics.lines import Span
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import Span
+from flowctl.output.render.basics.tones import Tone
 from tests.drawings import graph, overlay
 
 NAMES = "abcdefgh"

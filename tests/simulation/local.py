@@ -18,7 +18,7 @@ from unittest.mock import patch
 from agentd.local import shared_flow
 from agentd.local.shared_flow import SharedFlow
 from agentd.worker.commit import batches
-from flowctl.config.settings import Settings
+from flowctl.base.config.settings import Settings
 from flowctl.errors import InvalidInput, RecipeError, Refused
 from flowctl.model.addresses import DEAD, QueueName
 from flowctl.model.calls.messages import Message

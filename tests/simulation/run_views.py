@@ -7,8 +7,8 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
+from flowctl.base.clock import Clock
 from flowctl.client.values import value_of
-from flowctl.clock import Clock
 from flowctl.errors import CallFailed, NotFound, Refused
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import Match

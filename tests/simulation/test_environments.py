@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
+from flowctl.base.text.environments import environment_of
 from flowctl.model.addresses import network_of
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.text.environments import environment_of
 from tests.simulation import grammar, local, report
 from tests.simulation.graph import FAR, HOME, INNER
 from tests.simulation.recipes import documents

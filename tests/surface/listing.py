@@ -17,12 +17,12 @@ import typer
 import flowctl
 from agentd.execution.worker_timeouts import WorkerTimeouts
 from flowctl import authoring
-from flowctl import exit_codes as codes
+from flowctl.base import exit_codes as codes
+from flowctl.base.config.settings import DEFAULTS
+from flowctl.base.daemons.daemon_options import variables as daemon_variables
 from flowctl.cli.app import app
 from flowctl.cli.commands.explain import _keys
 from flowctl.cli.frame.lazy import LazyGroup, load
-from flowctl.config.settings import DEFAULTS
-from flowctl.process.daemon_options import variables as daemon_variables
 from flowctl.recipe.syntax.schema import describe
 from schedulerd.policy import Policy
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 import flowctl
-from flowctl.render.basics.ascii_text import to_ascii
+from flowctl.output.render.basics.ascii_text import to_ascii
 from flowctl.tui.app import CockpitOptions
 from tests import sample_cluster
 from tests.screen import Home, Screen

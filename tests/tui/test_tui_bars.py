@@ -5,8 +5,8 @@ from dataclasses import replace
 import pytest
 
 from flowctl.model.networks.words import OF_APPS
-from flowctl.render.basics.lines import Span
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import Span
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core import header, keymap
 from flowctl.tui.core.background_reads import Link
 from flowctl.tui.core.bars import bottom, hints, message_lines

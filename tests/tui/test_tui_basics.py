@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from textual import events
 
-from flowctl.render.basics.lines import line
+from flowctl.output.render.basics.lines import line
 from flowctl.services.cluster import processors
 from flowctl.tui.app import CockpitOptions
 from tests.screen import Home, Screen

@@ -2,9 +2,9 @@
 
 import pytest
 
-from flowctl.render.basics import highlighting
-from flowctl.render.basics.highlighting import highlight
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics import highlighting
+from flowctl.output.render.basics.highlighting import highlight
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.widgets.code_panel import CodePanel, Page
 from tests.screen import Home, Screen
 

@@ -11,7 +11,7 @@ import aiohttp
 import pytest
 
 from flowctl.cli.command_list import COMMANDS
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.queues import queues
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.core.background_reads import FeedReading

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.contexts import Context
-from flowctl.config.settings import load
+from flowctl.base.config.contexts import Context
+from flowctl.base.config.settings import load
 from flowctl.errors import Misconfigured
 from flowctl.services.access import contexts
 from flowctl.services.cluster import processors

@@ -10,7 +10,7 @@ from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure, Message, Outgoing
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
-from flowctl.render.basics.lines import line
+from flowctl.output.render.basics.lines import line
 from flowctl.services.queues import queues
 from flowctl.tui.core.dashboard import Dashboard, Sheet, Tile, columns
 from flowctl.tui.core.view_history import ViewPlace

@@ -4,8 +4,8 @@ import pytest
 
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import FoundRun, RunPlace, Tag
-from flowctl.render.basics.listing import board, fit, widths
-from flowctl.render.calls.found_runs import found_runs
+from flowctl.output.render.basics.listing import board, fit, widths
+from flowctl.output.render.calls.found_runs import found_runs
 from tests import stores
 from tests.screen import Home, Screen
 

@@ -20,8 +20,8 @@ from typing import Any
 import pytest
 from msgspec import structs
 
+from flowctl.base.config.settings import load
 from flowctl.cli import app as shell
-from flowctl.config.settings import load
 from flowctl.errors import FlowError
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.inputs import keep
@@ -30,11 +30,11 @@ from flowctl.model.calls.values import Value
 from flowctl.model.cluster.rollouts import RolloutState
 from flowctl.model.networks.webhooks import Webhook
 from flowctl.model.states import AgentStatus, CallStatus, Desired
-from flowctl.presenters import kinds
-from flowctl.presenters.selection import Selection
-from flowctl.render.basics.listing import board
-from flowctl.render.basics.table import builtin
-from flowctl.render.calls.failures import failures as failures_view
+from flowctl.output.presenters import kinds
+from flowctl.output.presenters.selection import Selection
+from flowctl.output.render.basics.listing import board
+from flowctl.output.render.basics.table import builtin
+from flowctl.output.render.calls.failures import failures as failures_view
 from flowctl.services import change_log
 from flowctl.services.calls import cancellations, failures
 from flowctl.services.cluster import processors

@@ -5,7 +5,7 @@ import re
 import pytest
 
 from flowctl.features.graph.views.graph import Graph
-from flowctl.render.basics.kinds import KINDS
+from flowctl.output.render.basics.kinds import KINDS
 from flowctl.services.operations import Danger
 from flowctl.tui.core import keymap
 from flowctl.tui.core.actions import Action, Group

@@ -2,8 +2,8 @@
 
 import pytest
 
-from flowctl.render.basics.lines import Span
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import Span
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.bars import key_at, span_at
 from tests import sample_cluster
 from tests.screen import Home, Screen

@@ -9,7 +9,7 @@ import pytest
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.views.graph import Graph
 from flowctl.model.cluster.access import Role, Token
-from flowctl.render.basics.lines import line
+from flowctl.output.render.basics.lines import line
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.networks import recipes

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flowctl.render.basics.lines import line
+from flowctl.output.render.basics.lines import line
 from flowctl.tui.commands.helping import filter_options
 
 

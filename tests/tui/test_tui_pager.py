@@ -2,7 +2,7 @@
 
 import pytest
 
-from flowctl.render.basics.lines import line
+from flowctl.output.render.basics.lines import line
 from flowctl.tui.core.textview import TextView
 from tests.screen import Home, Screen
 

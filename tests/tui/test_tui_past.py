@@ -6,9 +6,9 @@ from datetime import UTC, datetime
 
 import pytest
 
+from flowctl.base.text.formatting import clock_time
 from flowctl.services import operations
 from flowctl.services.cluster import processors
-from flowctl.text.formatting import clock_time
 from tests.screen import Home, Screen
 from tests.tui.features.graph.test_tui_graph import open_graph
 

@@ -26,8 +26,8 @@ from flowctl.model.networks.flow import (
     SourceKind,
 )
 from flowctl.model.networks.topology import topology_of
-from flowctl.render.basics.lines import Span
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import Span
+from flowctl.output.render.basics.tones import Tone
 from tests.screen import Home, Screen, shop
 from tests.stores import NOON
 

@@ -7,7 +7,7 @@ import pytest
 
 from flowctl.errors import Denied
 from flowctl.model.networks.source import Source, SourceKind
-from flowctl.render.networks.commits import running_commits, running_lines
+from flowctl.output.render.networks.commits import running_commits, running_lines
 from flowctl.services.cluster import processors
 from flowctl.services.sources.git_history import GitHistory
 from tests import fleets

@@ -4,7 +4,7 @@ import pytest
 from rich.color import Color
 from textual.app import App
 
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.widgets.canvas import _style
 from flowctl.tui.widgets.themes import THEMES, ColorTheme

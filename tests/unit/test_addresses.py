@@ -7,7 +7,7 @@ from pathlib import Path
 import pika
 import pytest
 
-from flowctl.config.settings import Settings, load
+from flowctl.base.config.settings import Settings, load
 from flowctl.errors import Misconfigured
 
 SECRET = "hunter2"

@@ -13,6 +13,7 @@ import pytest
 
 from flowctl.errors import InvalidInput, RecipeError
 from flowctl.model.networks.flow import NetworkSpec
+from flowctl.output.render.networks.changes import plan_text
 from flowctl.portable.celery.command_lines import Command, lines_of, problem_of
 from flowctl.portable.celery.layout import Layout
 from flowctl.portable.celery.support import Harmless
@@ -21,7 +22,6 @@ from flowctl.recipe.changes.renames import renames
 from flowctl.recipe.load.applications import Application
 from flowctl.recipe.load.dump import dump
 from flowctl.recipe.load.parse import parse
-from flowctl.render.networks.changes import plan_text
 from flowctl.services.networks import python_flows
 from flowctl.services.networks.renamed_queues import move_notes
 from flowctl.services.sources import celery_plans

@@ -2,7 +2,7 @@
 
 from math import inf
 
-from flowctl.clock import LEAST, time_left, until_deadline, within
+from flowctl.base.clock import LEAST, time_left, until_deadline, within
 
 
 def test_wait_without_a_deadline_uses_its_own_timeout() -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Misconfigured
 from flowctl.features.hosts.services import systemd_units
 from tests.systemd import complaints

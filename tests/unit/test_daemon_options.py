@@ -14,8 +14,8 @@ import pytest
 from agentd import __main__ as agentd
 from agentd.execution.launch import clean_environment
 from agentd.supervisor import worker_processes
+from flowctl.base.daemons.daemon_options import read_timeouts
 from flowctl.errors import Misconfigured
-from flowctl.process.daemon_options import read_timeouts
 from schedulerd import __main__ as schedulerd
 from schedulerd.policy import Policy
 

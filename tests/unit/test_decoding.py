@@ -7,11 +7,11 @@ from typing import Any
 import msgspec
 import pytest
 
-from flowctl import decoding
+from flowctl.base import decoding
 
 PROGRAM = """
 import sys, threading, types
-from flowctl import decoding
+from flowctl.base import decoding
 
 # Threads change all the time, also while one looks a type up.
 sys.setswitchinterval(1e-6)

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from flowctl.config import encryption
+from flowctl.base.config import encryption
 from flowctl.errors import Malformed
 
 PRIVATE = encryption.new_private_key()

@@ -5,8 +5,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from flowctl.render.basics import kinds
-from flowctl.text import formatting
+from flowctl.base.text import formatting
+from flowctl.output.render.basics import kinds
 
 NOW = datetime(2026, 11, 5, 12, 0, tzinfo=UTC)
 

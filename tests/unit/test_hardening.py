@@ -8,7 +8,7 @@ import sys
 
 PEEK = """
 import ctypes, os, sys
-from flowctl.process.hardening import hide
+from flowctl.base.daemons.hardening import hide
 
 if os.geteuid() == 0:
     os.setuid(65534)  # the superuser would see everything

@@ -8,10 +8,10 @@ from unittest import mock
 
 import pytest
 
-from flowctl import lazy_modules
+from flowctl.base import lazy_modules
 
 PACKAGE = """
-from flowctl.lazy_modules import deferring, load_on_first_use
+from flowctl.base.lazy_modules import deferring, load_on_first_use
 
 load_on_first_use(__name__, {"price": "prices"})
 """

@@ -6,7 +6,7 @@ import json
 import logging
 from datetime import UTC, datetime
 
-from flowctl.process.log import JsonFormatter
+from flowctl.base.daemons.log import JsonFormatter
 
 
 def test_record_timestamp_includes_the_time_zone() -> None:

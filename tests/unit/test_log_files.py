@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.process.log import MAX_LOG_SIZE, LogFile
+from flowctl.base.daemons.log import MAX_LOG_SIZE, LogFile
 
 Write = Callable[[bytes], None]
 

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
+from flowctl.base.daemons import log
 from flowctl.errors import Misconfigured
-from flowctl.process import log
 
 
 @pytest.fixture(autouse=True)

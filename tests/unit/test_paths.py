@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.paths import expand, find_paths
+from flowctl.base.config.paths import expand, find_paths
 from flowctl.errors import Misconfigured
 
 

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from agentd.__main__ import lasting_keys
-from flowctl.config import encryption
-from flowctl.config.credentials import STORE
-from flowctl.config.settings import load
+from flowctl.base.config import encryption
+from flowctl.base.config.credentials import STORE
+from flowctl.base.config.settings import load
 from flowctl.errors import Misconfigured
 from flowctl.features.hosts.rules import host_install
 from flowctl.features.hosts.services import host_daemons, systemd_units

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import DEFAULTS, Settings, load
+from flowctl.base.config.settings import DEFAULTS, Settings, load
 from flowctl.errors import Misconfigured
 
 VALUES = {

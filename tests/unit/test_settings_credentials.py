@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load, redact
+from flowctl.base.config.settings import load, redact
 from flowctl.errors import Misconfigured
 
 URL = "postgresql://me:secret@db/flowctl"

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Misconfigured
 
 SOURCES = ("https://git.example.org/shop/*", "pypi:*")

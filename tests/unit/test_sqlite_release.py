@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.base.system.write_lock import OLDEST, check_sqlite
 from flowctl.broker.connect import open_broker
 from flowctl.errors import Misconfigured
-from flowctl.process.write_lock import OLDEST, check_sqlite
 from flowctl.state.store import open_store
 
 SOURCES = Path(__file__).parents[2] / "flowctl"

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.process.systemd import READY, WATCHDOG, notify, status
+from flowctl.base.daemons.systemd import READY, WATCHDOG, notify, status
 from tests.inbox import TIMEOUT
 
 

@@ -4,7 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.text.terminal_text import LONGEST, MOST_ROWS, Screen, final_text, without_sequences
+from flowctl.base.text.terminal_text import (
+    LONGEST,
+    MOST_ROWS,
+    Screen,
+    final_text,
+    without_sequences,
+)
 
 NESTED = "\repochs 0/2\n\rbatch 0/9\x1b[A\n\rbatch 9/9\x1b[A\repochs 1/2\n\rbatch 3/9\x1b[A"
 

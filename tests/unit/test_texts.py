@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.base.text import texts
 from flowctl.errors import NotText
-from flowctl.text import texts
 
 TEXT = '{"name": "Zoë"}\n{"price": "5 €"}\n'
 

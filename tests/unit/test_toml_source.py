@@ -2,7 +2,7 @@
 
 import pytest
 
-from flowctl.config.toml_source import line_of, parse
+from flowctl.base.config.toml_source import line_of, parse
 from flowctl.errors import Misconfigured
 
 TEXT = """\

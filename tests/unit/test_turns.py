@@ -9,7 +9,7 @@ from threading import Event, Thread, get_ident
 
 import pytest
 
-from flowctl.process.turns import Turn
+from flowctl.base.system.turns import Turn
 
 TIMEOUT = 60.0
 

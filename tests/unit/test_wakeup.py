@@ -4,7 +4,7 @@ import os
 import select
 from pathlib import Path
 
-from flowctl.process import wakeup
+from flowctl.base.system import wakeup
 
 
 def _is_rung(number: int) -> bool:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.process.write_lock import Gate, TimedLock
+from flowctl.base.system.write_lock import Gate, TimedLock
 
 SHORT = 0.05
 LONG = 90.0

@@ -15,7 +15,7 @@ from agentd.worker.applications.interface import Application, RequestHandler
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.call.sent_calls import Sends
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.values import JSON

@@ -14,7 +14,8 @@ from msgspec import structs
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd, waiting_record
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.text.formatting import duration
 from flowctl.model.calls.approvals import (
     LINK_HEADER,
     LINK_PATH,
@@ -30,7 +31,6 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.plug_messages import child_message, over_plug
 from flowctl.model.calls.values import JSON, MAX_SENT, Value
 from flowctl.model.networks.flow import PlugKind
-from flowctl.text.formatting import duration
 
 _MAX_VALUE = MAX_SENT // 2
 """Bytes of a value in a request or a rejection, so that the document fits a message."""

@@ -15,8 +15,8 @@ import msgspec
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.approvals import held_approval
 from agentd.worker.call.routing import CallEnd
-from flowctl import decoding
-from flowctl.clock import Clock
+from flowctl.base import decoding
+from flowctl.base.clock import Clock
 from flowctl.model.calls.held_calls import HeldCall
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import JSON, Value

@@ -21,7 +21,8 @@ from agentd.worker.call import routing
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.compositions import launch_composition
 from agentd.worker.call.routing import CallEnd, CallRoute
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import socket_queue
 from flowctl.model.calls.calls import Call
@@ -46,7 +47,6 @@ from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import CallStatus
 from flowctl.portable.tasks.steps import COMPOSITION
 from flowctl.recipe.syntax.expression import read
-from flowctl.text.formatting import first_of
 
 NOT_PASSED = Failure(type=REJECTED, message="the gate did not let it pass")
 

@@ -13,7 +13,7 @@ from msgspec import structs
 from agentd.worker.call import routing
 from agentd.worker.call.routing import CallEnd, CallRoute
 from agentd.worker.call.sent_calls import socket_of_step
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.canvas import (
     DEEPEST,

@@ -6,7 +6,7 @@ from datetime import datetime
 
 import msgspec
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.model.calls.call_events import DATA, MOST_DATA
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Message

@@ -9,7 +9,7 @@ import msgspec
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.masking import Mask
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.model.calls.hidden_inputs import SENDER_OPTIONS, shown_input
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.secret import MIN_LENGTH

@@ -13,9 +13,9 @@ from collections.abc import Iterable
 from functools import cached_property
 
 from agentd.runtime.failures import GAP
+from flowctl.base.text.approval_links import hide_links, start_of_cut_link
+from flowctl.base.text.terminal_text import final_text
 from flowctl.model.networks.secret import MIN_LENGTH
-from flowctl.text.approval_links import hide_links, start_of_cut_link
-from flowctl.text.terminal_text import final_text
 
 MASK = "***"
 MIN_LINE = 8

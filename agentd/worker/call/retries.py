@@ -7,12 +7,12 @@ from collections.abc import Sequence
 
 from msgspec import structs
 
+from flowctl.base.system.backoff import Backoff
 from flowctl.model.calls.messages import Failure, Message
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.networks.limits import Retry
 from flowctl.portable.tasks import attempts
 from flowctl.portable.tasks.durations import LONGEST_DELAY
-from flowctl.system.backoff import Backoff
 
 CRASH_ATTEMPTS = 3
 """Number of times that a call may crash its executor before it fails."""

@@ -7,8 +7,8 @@ from pathlib import Path
 import msgspec
 
 from agentd.machine.inputs import WorkerReport
-from flowctl import decoding
-from flowctl.process import wakeup
+from flowctl.base import decoding
+from flowctl.base.system import wakeup
 
 
 def read_status(path: str) -> WorkerReport | None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import deque
 
 from agentd.worker.call.masking import NO_SECRETS, Mask, MaskedStream
-from flowctl.text.terminal_text import Screen
+from flowctl.base.text.terminal_text import Screen
 
 MAX_RECORDED = 64 * 1024
 """Maximum characters of output in the record of a call."""

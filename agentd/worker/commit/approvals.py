@@ -14,11 +14,11 @@ from msgspec import structs
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.approvals import outcome_of, request_of
 from agentd.worker.commit.batches import Commit, commit_of
+from flowctl.base.text.approval_links import hide_links_in_body
 from flowctl.model.calls.approvals import ApprovalRequest
 from flowctl.model.calls.held_calls import HeldCall
 from flowctl.model.calls.values import Value
 from flowctl.services.control import Control
-from flowctl.text.approval_links import hide_links_in_body
 
 
 class Stored(NamedTuple):

@@ -52,9 +52,11 @@ from agentd.worker.commit.timers import TimerThread
 from agentd.worker.commit.work_queue import Handler, WorkQueue
 from agentd.worker.intake.consumer import Consumer
 from agentd.worker.intake.partition_demand import Demand
-from flowctl.clock import within
+from flowctl.base.clock import within
+from flowctl.base.failpoints import reach
+from flowctl.base.system.backoff import Backoff
+from flowctl.base.system.polling import poll
 from flowctl.errors import FlowError, Unavailable
-from flowctl.failpoints import reach
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.calls import Answer, Call, Event
 from flowctl.model.calls.commits import Claim, Committed
@@ -70,8 +72,6 @@ from flowctl.services.calls import replies
 from flowctl.services.control import Control
 from flowctl.services.priority_broker import physical
 from flowctl.services.queues.backlog import FULL_PAUSE
-from flowctl.system.backoff import Backoff
-from flowctl.system.polling import poll
 
 T = TypeVar("T")
 

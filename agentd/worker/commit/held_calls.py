@@ -20,7 +20,7 @@ from math import inf
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.commit.duplicates import LEASE
 from agentd.worker.intake.partition_demand import Demand, held_lengths, intake_queues
-from flowctl.failpoints import reach
+from flowctl.base.failpoints import reach
 from flowctl.model.addresses import QueueName, socket_of, whole_queue
 from flowctl.model.calls.held_calls import HeldCall, Place, Room, TakenCall
 from flowctl.model.calls.messages import LOW, Message, rank_of

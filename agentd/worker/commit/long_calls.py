@@ -16,7 +16,7 @@ from agentd.execution.worker_timeouts import current
 from agentd.worker.applications.registry import application_of_call
 from agentd.worker.assignment_watcher import CLAIM_LEASE
 from agentd.worker.call.active_call import ActiveCall, CallState
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.commits import Claim
 from flowctl.model.calls.inputs import StoredInput, keep

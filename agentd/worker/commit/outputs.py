@@ -25,13 +25,13 @@ from msgspec import Struct
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.commit.cyclic_waits import SenderWait
+from flowctl.base.system.backoff import Backoff
 from flowctl.errors import PublishFailed
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Outgoing, rank_of
 from flowctl.model.cluster.fleet import QueueWait
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.services.control import Control
-from flowctl.system.backoff import Backoff
 
 _PAUSES = Backoff(0.02, 0.15, factor=1.5)
 """Seconds between attempts at a full queue: short, so that messages follow once it has room."""

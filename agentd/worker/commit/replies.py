@@ -10,8 +10,8 @@ from collections.abc import Iterable
 from operator import attrgetter
 
 from agentd.worker.call.active_call import ActiveCall
+from flowctl.base.clock import boot_id
 from flowctl.broker.replies import TIMES
-from flowctl.clock import boot_id
 from flowctl.model.addresses import NO_SOCKET
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.commits import Finished

@@ -30,7 +30,7 @@ from agentd.worker.call.sent_calls import (
 )
 from agentd.worker.call.tags import sent_tags
 from agentd.worker.commit.recording import record_started_tags, record_tags
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import FlowError, Refused, Unavailable
 from flowctl.model.addresses import queue_prefix
 from flowctl.model.calls.commits import Finished

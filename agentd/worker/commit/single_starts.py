@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from agentd.worker.call.active_call import ActiveCall
-from flowctl.failpoints import reach
+from flowctl.base.failpoints import reach
 from flowctl.model.calls.call_events import LOST_START, RECOVERY
 from flowctl.model.calls.messages import Failure
 from flowctl.services.control import Control

@@ -22,6 +22,8 @@ from agentd.worker.call.routing import CallOutput, call_event
 from agentd.worker.call.streams import Progress, Stream, StreamPlugs, StreamValue
 from agentd.worker.commit.batches import Commit, commit_of
 from agentd.worker.commit.value_checksums import stored_checksum
+from flowctl.base.system.backoff import Backoff
+from flowctl.base.text.formatting import plural
 from flowctl.errors import FlowError
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.calls import Answer, Call, Event
@@ -35,8 +37,6 @@ from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Track
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
-from flowctl.system.backoff import Backoff
-from flowctl.text.formatting import plural
 
 MAX_WAITING = 2000
 """Ready messages and held calls of a queue from which the streams into it wait."""

@@ -17,9 +17,9 @@ from agentd.worker.commit.batches import Commit
 from agentd.worker.intake.admission import Admission
 from agentd.worker.intake.consumer import Consumer
 from agentd.worker.intake.partition_demand import MAX_LINGER
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
+from flowctl.base.system.backoff import Backoff
 from flowctl.model.calls.messages import Outgoing
-from flowctl.system.backoff import Backoff
 
 T = TypeVar("T")
 Handler = Callable[[list[T]], object]

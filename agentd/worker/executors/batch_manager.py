@@ -27,7 +27,7 @@ from agentd.worker.executors.executor_manager import ExecutorManager
 from agentd.worker.executors.outcomes import from_cancellation
 from agentd.worker.intake.batching import OpenBatch, batch_of
 from agentd.worker.intake.prefetch import COMMIT_BATCH
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
 from flowctl.model.calls.messages import Message
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.limits import Batch

@@ -12,7 +12,7 @@ from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.executors import outcomes
 from agentd.worker.executors.executor import EndedCall
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
 from flowctl.errors import Malformed
 from flowctl.model.calls.messages import Failure
 

@@ -23,8 +23,8 @@ from agentd.worker.executors.executor import Executor, ExecutorCallbacks
 from agentd.worker.executors.executor_setup import make_executor, needs_new_executors, tasks_of
 from agentd.worker.intake.canary_line import CanaryLine
 from agentd.worker.intake.socket_changes import new_tasks
-from flowctl import decoding
-from flowctl.clock import Clock
+from flowctl.base import decoding
+from flowctl.base.clock import Clock
 from flowctl.model.cluster.placement import Assignment
 
 log = logging.getLogger(__name__)

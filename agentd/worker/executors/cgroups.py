@@ -16,7 +16,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from flowctl.system import procfs
+from flowctl.base.system import procfs
 
 log = logging.getLogger(__name__)
 

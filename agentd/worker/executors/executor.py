@@ -12,7 +12,7 @@ from agentd.worker.call.routing import CallEnd
 from agentd.worker.call.streams import CREDITS
 from agentd.worker.commit.requests import CallRequest
 from agentd.worker.executors.process import ExecutorProcess
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
 from flowctl.model.calls.messages import Message
 
 EndedCall = tuple[ActiveCall, CallEnd]

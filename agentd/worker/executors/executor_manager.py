@@ -40,7 +40,7 @@ from agentd.worker.intake.prefetch import (
     steady,
     window,
 )
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
 from flowctl.errors import FlowError, Malformed
 from flowctl.model.calls.messages import Message
 

@@ -45,7 +45,7 @@ from agentd.worker.executors.many_calls import ConcurrentExecutor
 from agentd.worker.executors.process import ExecutorProcess, Launch, ProcessOptions
 from agentd.worker.executors.serial import SerialExecutor
 from agentd.worker.executors.value_folder import ValueFolder
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
 from flowctl.errors import Misconfigured
 from flowctl.model.calls.values import MAX_RESULT
 from flowctl.model.cluster.placement import Assignment

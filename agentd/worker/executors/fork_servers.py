@@ -18,8 +18,8 @@ from agentd.execution.frames import Kind
 from agentd.execution.launch import request_fork
 from agentd.worker.executors.executor import Executor
 from agentd.worker.executors.process import ExecutorProcess, Phase
+from flowctl.base.text.formatting import first_of
 from flowctl.model.cluster.fleet import ForkReport
-from flowctl.text.formatting import first_of
 
 log = logging.getLogger(__name__)
 

@@ -19,11 +19,11 @@ from agentd.host import watched_files
 from agentd.provisioning import codefiles
 from agentd.provisioning.codefiles import CodeFiles, LoadedRecord
 from agentd.worker.executors.pool import Pool
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
+from flowctl.base.system.files import write_atomically
+from flowctl.base.text.formatting import first_of
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Processor
-from flowctl.system.files import write_atomically
-from flowctl.text.formatting import first_of
 
 log = logging.getLogger(__name__)
 

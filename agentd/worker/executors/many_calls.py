@@ -26,7 +26,7 @@ from agentd.worker.executors import outcomes
 from agentd.worker.executors.executor import EndedCall, ExecutorCallbacks, MakeOutcome, call_head
 from agentd.worker.executors.interruption import Interruption
 from agentd.worker.executors.process import ExecutorProcess, Phase
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
 from flowctl.model.calls.messages import Failure, Message
 
 log = logging.getLogger(__name__)

@@ -15,10 +15,10 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.executors.cgroups import limit_memory
 from agentd.worker.executors.outcomes import from_crash
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
+from flowctl.base.system import procfs
+from flowctl.base.text.formatting import size
 from flowctl.model.calls.messages import Failure
-from flowctl.system import procfs
-from flowctl.text.formatting import size
 
 log = logging.getLogger(__name__)
 

@@ -18,8 +18,8 @@ from agentd.worker.call.routing import CallEnd, CallOutput
 from agentd.worker.call.sent_calls import Send, Sends
 from agentd.worker.call.transcript import Transcript
 from agentd.worker.intake.cancellations import CANCELLED
-from flowctl import decoding
-from flowctl.clock import Clock
+from flowctl.base import decoding
+from flowctl.base.clock import Clock
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import RESERVED_TYPES, Failure
 from flowctl.model.calls.pointers import read_pointer

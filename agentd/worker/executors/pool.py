@@ -20,8 +20,8 @@ from agentd.worker.executors.executor import Executor
 from agentd.worker.executors.fork_servers import ForkServers
 from agentd.worker.executors.process import ExecutorProcess, Phase
 from agentd.worker.executors.suspects import Suspects
+from flowctl.base.system.backoff import Backoff
 from flowctl.model.networks.flow import ProcessorSpec
-from flowctl.system.backoff import Backoff
 
 log = logging.getLogger(__name__)
 

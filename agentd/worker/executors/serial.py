@@ -25,7 +25,7 @@ from agentd.worker.executors.executor import EndedCall, ExecutorCallbacks, MakeO
 from agentd.worker.executors.interruption import DUMP_SECONDS, Interruption
 from agentd.worker.executors.process import ExecutorProcess, Phase
 from agentd.worker.intake.prefetch import AHEAD_SECONDS
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
 from flowctl.model.calls.messages import Message
 
 log = logging.getLogger(__name__)

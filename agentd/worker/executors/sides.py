@@ -24,7 +24,7 @@ from agentd.worker.executors.executor import Executor, ExecutorCallbacks, MakeOu
 from agentd.worker.executors.pool import Pool
 from agentd.worker.intake.admission import Admission
 from agentd.worker.intake.prefetch import LONG
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
 from flowctl.model.calls.messages import Message
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.rollouts import with_code_of

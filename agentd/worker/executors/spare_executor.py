@@ -13,7 +13,7 @@ from typing import NamedTuple
 from agentd.execution import cluster_variables
 from agentd.execution.launch import Launched, spawn
 from agentd.worker.executors.process import ExecutorProcess, ProcessOptions
-from flowctl.system import procfs
+from flowctl.base.system import procfs
 
 log = logging.getLogger(__name__)
 

@@ -19,6 +19,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.call.streams import Stream
 from agentd.worker.commit.value_checksums import file_checksum
+from flowctl.base.text.approval_links import hide_links_in_body
 from flowctl.errors import Malformed, NotFound, TooLarge
 from flowctl.model.calls.field_paths import Scalar, StoredField
 from flowctl.model.calls.messages import Failure
@@ -29,7 +30,6 @@ from flowctl.portable.formats.value_formats import FORMATS
 from flowctl.services.control import Control
 from flowctl.services.values import stored_fields, transfers
 from flowctl.services.values.stores import current_store
-from flowctl.text.approval_links import hide_links_in_body
 
 log = logging.getLogger(__name__)
 

@@ -36,7 +36,8 @@ from agentd.worker.intake.field_line import FieldLine
 from agentd.worker.intake.priorities import Backlogs
 from agentd.worker.intake.rate import TokenBucket
 from agentd.worker.intake.returned_line import ReturnedLine
-from flowctl.clock import Clock
+from flowctl.base.clock import Clock
+from flowctl.base.text.formatting import plural
 from flowctl.errors import Malformed
 from flowctl.model.calls.canvas import BOUND
 from flowctl.model.calls.due_times import seconds_left
@@ -51,7 +52,6 @@ from flowctl.model.networks.flow import DEFAULT_MAX_ROUNDS, Argument, Task
 from flowctl.model.networks.limits import Rate
 from flowctl.planning.partitions import CATCH_UP, SECOND
 from flowctl.portable.formats.references import MARK, SIGN
-from flowctl.text.formatting import plural
 
 _CYCLE = Failure(type="cycle", message=f"it passed more than {MAX_HOPS} plugs")
 _TAKEN_FOR = current().claim_lease / 2

@@ -23,8 +23,8 @@ from math import inf
 
 from msgspec import structs
 
+from flowctl.base.clock import Clock, within
 from flowctl.broker.base import Broken, Broker, Delivery, Subscription
-from flowctl.clock import Clock, within
 from flowctl.model.addresses import QueueName, whole_queue
 from flowctl.model.calls.messages import NORMAL, rank_of
 

@@ -22,9 +22,9 @@ from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.builtin_processors import call_extras
 from agentd.worker.call.routing import CallRoute
 from agentd.worker.intake.consumer import CALLS, GATHERS, ranked_lane
+from flowctl.base.clock import Clock
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.replies import is_reply
-from flowctl.clock import Clock
 from flowctl.model.addresses import QueueName, SocketName, priority_queue
 from flowctl.model.calls.keyed_inputs import has_other_arguments
 from flowctl.model.calls.messages import Failure, Message, Outgoing, rank_of

@@ -2,7 +2,7 @@
 
 `broker` implements the interface. `file` opens the database; `rows` and `queues` contain its
 operations. `writer` groups writes into transactions, in turn with other processes
-(`flowctl.process.write_lock`); `reader` reads. `sessions` detects dead consumers; `consumers` and
+(`base.system.write_lock`); `reader` reads. `sessions` detects dead consumers; `consumers` and
 `delivery_thread` deliver messages. `file` encodes messages; `replies` sends replies directly
 between processes, `offer_sender` and `offer_receiver` the calls for which a sender waits.
 """

@@ -19,6 +19,7 @@ from functools import partial
 from pathlib import Path
 from shutil import disk_usage
 
+from flowctl.base.clock import Clock, SystemClock, is_patient, time_left
 from flowctl.broker.base import (
     BRIDGED,
     Broken,
@@ -49,7 +50,6 @@ from flowctl.broker.embedded.replies import ReplyListener, ReplySender
 from flowctl.broker.embedded.rows import NewMessage, Transaction
 from flowctl.broker.embedded.writer import TIMEOUT, Writer
 from flowctl.broker.properties import encode_all
-from flowctl.clock import Clock, SystemClock, is_patient, time_left
 from flowctl.errors import BrokerDenied, BrokerUnavailable, PublishFailed
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Message, Outgoing

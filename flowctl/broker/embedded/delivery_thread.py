@@ -23,6 +23,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from flowctl.base.clock import Clock
+from flowctl.base.system.waker import Waker
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.embedded import queues, rows, sessions
 from flowctl.broker.embedded.consumers import Consumers, EmbeddedSubscription
@@ -31,10 +33,8 @@ from flowctl.broker.embedded.offer_receiver import Offer, OfferReceiver
 from flowctl.broker.embedded.reader import Reader, read_queues
 from flowctl.broker.embedded.rows import Claimed
 from flowctl.broker.embedded.writer import Writer
-from flowctl.clock import Clock
 from flowctl.errors import BrokerUnavailable, Malformed
 from flowctl.model.addresses import QueueName
-from flowctl.system.waker import Waker
 
 _log = logging.getLogger(__name__)
 

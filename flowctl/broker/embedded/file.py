@@ -21,10 +21,10 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.forking import FORK_TIMEOUT, Lock, ProcessBound
 from flowctl.broker.properties import from_properties, salvage, to_properties
 from flowctl.errors import BrokerUnavailable, FlowError, Malformed
-from flowctl.forking import FORK_TIMEOUT, Lock, ProcessBound
 from flowctl.model.calls.messages import Message
 
 VERSION = 1

@@ -27,12 +27,12 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.clock import Clock
 from flowctl.broker.embedded import rows, sessions
 from flowctl.broker.embedded.file import pack, unpack
 from flowctl.broker.embedded.offer_sender import CONFIRMED, DECLINED, MAX_OFFERED, WRITING
 from flowctl.broker.embedded.writer import Writer
-from flowctl.clock import Clock
 from flowctl.errors import BrokerUnavailable, FlowError, Malformed
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Message, Outgoing

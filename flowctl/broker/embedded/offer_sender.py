@@ -16,11 +16,11 @@ from pathlib import Path
 
 import msgspec
 
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.clock import Clock, until_deadline
 from flowctl.broker.embedded import sessions
 from flowctl.broker.embedded.file import pack, unpack
 from flowctl.broker.embedded.reader import Reader
-from flowctl.clock import Clock, until_deadline
 from flowctl.errors import FlowError
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Message, Outgoing

@@ -19,7 +19,7 @@ from pathlib import Path
 
 import msgspec
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.broker.embedded.file import pack, unpack
 from flowctl.errors import FlowError, Malformed
 from flowctl.model.calls.messages import Message, Outgoing

@@ -24,6 +24,8 @@ from math import inf
 from pathlib import Path
 from typing import Any, TypeVar
 
+from flowctl.base.clock import Clock, time_left
+from flowctl.base.system.write_lock import Gate
 from flowctl.broker.embedded.file import (
     BUSY,
     FileUser,
@@ -34,9 +36,7 @@ from flowctl.broker.embedded.file import (
 )
 from flowctl.broker.embedded.rows import Transaction
 from flowctl.broker.embedded.sessions import SessionWaker, sessions_folder, sessions_to_wake
-from flowctl.clock import Clock, time_left
 from flowctl.errors import BrokerUnavailable, FlowError, Unsynced
-from flowctl.process.write_lock import Gate
 
 MAX_JOBS = 64
 """Maximum jobs in one transaction, so that other processes get their turn."""

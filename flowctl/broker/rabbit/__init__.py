@@ -8,6 +8,6 @@ defines their arguments and translates errors, and `amqp` encodes and decodes me
 `management` manages users and policies.
 """
 
-from flowctl.lazy_modules import load_on_first_use
+from flowctl.base.lazy_modules import load_on_first_use
 
 load_on_first_use(__name__)

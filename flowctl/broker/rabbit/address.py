@@ -11,8 +11,8 @@ from urllib.parse import parse_qsl, urlencode
 
 import pika
 
-from flowctl.config.settings import redact
-from flowctl.config.tls import allow_private_authority
+from flowctl.base.config.settings import redact
+from flowctl.base.config.tls import allow_private_authority
 from flowctl.errors import Misconfigured
 
 HEARTBEAT = 15

@@ -22,6 +22,7 @@ from typing import Any
 
 import msgspec
 
+from flowctl.base.system.backoff import Backoff
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import (
     BrokerDenied,
@@ -32,7 +33,6 @@ from flowctl.errors import (
 )
 from flowctl.model.addresses import QueueName, network_of
 from flowctl.model.calls.messages import BROKER_REASONS
-from flowctl.system.backoff import Backoff
 
 DUE = "flowctl.due"
 """The exchange that routes a delayed message to its queue."""

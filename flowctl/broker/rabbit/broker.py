@@ -18,6 +18,10 @@ from typing import Any, TypeVar
 
 from msgspec.structs import replace
 
+from flowctl.base.clock import is_patient, time_left
+from flowctl.base.config.addresses import nodes_of
+from flowctl.base.config.passwords import Candidates
+from flowctl.base.config.settings import redact
 from flowctl.broker.base import Broken, Delivery, Depth, Envelope, QueuePosition, QueueSpec
 from flowctl.broker.rabbit import admin, export, probe, search
 from flowctl.broker.rabbit.address import is_by_network, is_by_socket, parameters_of
@@ -33,10 +37,6 @@ from flowctl.broker.rabbit.read import forward_properties
 from flowctl.broker.rabbit.received import take_received
 from flowctl.broker.rabbit.replies import ADDRESS, NOWHERE, ReplySender
 from flowctl.broker.rabbit.topology import Topology, adopt, declare
-from flowctl.clock import is_patient, time_left
-from flowctl.config.addresses import nodes_of
-from flowctl.config.passwords import Candidates
-from flowctl.config.settings import redact
 from flowctl.errors import BrokerDenied, BrokerUnavailable, PublishFailed, QueueMismatch
 from flowctl.model.addresses import QueueName, named_queue
 from flowctl.model.calls.messages import Message, Outgoing

@@ -27,11 +27,11 @@ from pika.exceptions import (
     StreamLostError,
 )
 
+from flowctl.base.clock import Clock, SystemClock
+from flowctl.base.config.passwords import Candidates
 from flowctl.broker.rabbit.amqp.wire import Connection
 from flowctl.broker.rabbit.arguments import REFUSED, ConnectionLoss, is_limit, reconnect_ceiling
 from flowctl.broker.rabbit.loop import Loop
-from flowctl.clock import Clock, SystemClock
-from flowctl.config.passwords import Candidates
 from flowctl.errors import BrokerUnavailable
 
 SILENCE = 20.0

@@ -23,6 +23,7 @@ from typing import Any
 from pika import spec
 from pika.exceptions import AMQPError
 
+from flowctl.base.clock import time_left
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.rabbit.amqp.codec import Delivered, encode_acks
 from flowctl.broker.rabbit.arguments import refused_name
@@ -34,7 +35,6 @@ from flowctl.broker.rabbit.read import parse_delivery
 from flowctl.broker.rabbit.received import TrackedDeliveries
 from flowctl.broker.rabbit.topology import Topology, ensure
 from flowctl.broker.rabbit.window import UnackedDeliveries
-from flowctl.clock import time_left
 from flowctl.errors import FlowError, NotFound
 from flowctl.model.addresses import QueueName
 from flowctl.model.ids import new_id

@@ -11,6 +11,7 @@ from collections.abc import Callable, Collection
 from datetime import datetime
 from hashlib import sha256
 
+from flowctl.base.clock import SystemClock
 from flowctl.broker.rabbit.admin import (
     CHUNK,
     FetchedMessage,
@@ -25,7 +26,6 @@ from flowctl.broker.rabbit.arguments import delay_names
 from flowctl.broker.rabbit.channel_script import Script, fetch
 from flowctl.broker.rabbit.read import readable_message
 from flowctl.broker.rabbit.search import levels, return_all
-from flowctl.clock import SystemClock
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import derived_id

@@ -8,9 +8,9 @@ from concurrent.futures import Future
 from threading import Thread
 from typing import Any, TypeVar
 
+from flowctl.base.forking import ProcessBound, notice, sever
 from flowctl.broker.rabbit.amqp.io_loop import IOLoop
 from flowctl.errors import BrokerUnavailable
-from flowctl.forking import ProcessBound, notice, sever
 
 T = TypeVar("T")
 _log = logging.getLogger(__name__)

@@ -10,10 +10,10 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable
 
+from flowctl.base.system.backoff import Backoff
+from flowctl.base.system.polling import poll
 from flowctl.broker.base import Depth
 from flowctl.model.addresses import QueueName
-from flowctl.system.backoff import Backoff
-from flowctl.system.polling import poll
 
 log = logging.getLogger(__name__)
 

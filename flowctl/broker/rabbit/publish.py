@@ -23,6 +23,7 @@ from typing import Any, Generic, NamedTuple, TypeVar
 
 from pika import BasicProperties
 
+from flowctl.base.clock import Clock, SystemClock, is_patient
 from flowctl.broker.base import BRIDGED
 from flowctl.broker.properties import PREFIX, check_short, encode_all, salvage, to_properties
 from flowctl.broker.rabbit.amqp.codec import (
@@ -45,7 +46,6 @@ from flowctl.broker.rabbit.probe import publish_probe
 from flowctl.broker.rabbit.replies import ADDRESS, NOWHERE, OnAnswers
 from flowctl.broker.rabbit.topology import Topology
 from flowctl.broker.rabbit.window import UnconfirmedPublishes
-from flowctl.clock import Clock, SystemClock, is_patient
 from flowctl.errors import BrokerUnavailable, FlowError, PublishFailed
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Outgoing

@@ -16,8 +16,8 @@ from flowctl.cli.frame.parameters import Interrupt, Timeout, Yes
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.cluster.fleet import Agent
+from flowctl.output.render.basics.table import builtin
 from flowctl.recipe.syntax.times import seconds
-from flowctl.render.basics.table import builtin
 from flowctl.services import operations, waiting
 from flowctl.services.cluster import drains, fleet, running_calls
 from flowctl.services.control import Control

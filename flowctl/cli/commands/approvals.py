@@ -8,6 +8,7 @@ from typing import Annotated
 
 import typer
 
+from flowctl.base.text.formatting import plural
 from flowctl.cli.frame.batch import collected, for_each
 from flowctl.cli.frame.completion import complete_approval
 from flowctl.cli.frame.lazy import command_app
@@ -20,7 +21,6 @@ from flowctl.model.calls.tags import selector
 from flowctl.services.calls import approvals
 from flowctl.services.cluster import fleet
 from flowctl.services.runs import run_calls
-from flowctl.text.formatting import plural
 
 approve_app = command_app()
 reject_app = command_app()

@@ -14,7 +14,8 @@ from typing import Annotated
 
 import typer
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
+from flowctl.base.system.progress_lines import ProgressLines
 from flowctl.cli.frame import piping, timing
 from flowctl.cli.frame.completion import complete_call
 from flowctl.cli.frame.flags import OutputFormat
@@ -41,15 +42,14 @@ from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import Socket
+from flowctl.output.render.calls.call_tables import body_value
 from flowctl.recipe.syntax.times import seconds
-from flowctl.render.calls.call_tables import body_value
 from flowctl.services.calls import balancing, calls, canvases, queued, streams
 from flowctl.services.calls.replies import PendingCall, Requester
 from flowctl.services.calls.results import RecordedCall, recorded_outcome
 from flowctl.services.calls.stalled_calls import StallWatch
 from flowctl.services.control import Control
 from flowctl.services.networks import parameters
-from flowctl.system.progress_lines import ProgressLines
 
 call_app = command_app()
 send_app = command_app()

@@ -12,6 +12,7 @@ from typing import Annotated
 
 import typer
 
+from flowctl.base.text.formatting import plural
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.completion import complete_call
 from flowctl.cli.frame.lazy import command_app
@@ -22,13 +23,12 @@ from flowctl.errors import FlowError, InvalidInput, Unavailable
 from flowctl.model.calls.call_queries import Cancelled
 from flowctl.model.calls.tags import selector
 from flowctl.model.ids import CallId
-from flowctl.render.basics.table import builtin
-from flowctl.render.calls.call_tables import cancelled_call, describe_cancellation
+from flowctl.output.render.basics.table import builtin
+from flowctl.output.render.calls.call_tables import cancelled_call, describe_cancellation
 from flowctl.services.calls import cancellations
 from flowctl.services.control import Control
 from flowctl.services.runs import run_cancellations, tagged_cancellations
 from flowctl.services.runs.tagged_cancellations import OpenRun
-from flowctl.text.formatting import plural
 
 app = command_app()
 

@@ -16,25 +16,25 @@ from typing import Annotated
 
 import typer
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
+from flowctl.base.clock import SystemClock
+from flowctl.base.config.paths import Paths
+from flowctl.base.system.polling import poll
+from flowctl.base.text.formatting import plural
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_object
 from flowctl.cli.frame.parameters import Interrupt
 from flowctl.cli.frame.session import Session, session_of
-from flowctl.clock import SystemClock
-from flowctl.config.paths import Paths
 from flowctl.errors import FlowError, Refused
 from flowctl.model.states import Desired
 from flowctl.model.synonyms import option
-from flowctl.render.basics.table import builtin
+from flowctl.output.render.basics.table import builtin
 from flowctl.services.cluster import ended_agents, fleet, running_calls
 from flowctl.services.control import Control
 from flowctl.services.daemons import local_daemons, orphaned_workers
 from flowctl.services.maintenance import database
 from flowctl.services.networks import environment_plans
-from flowctl.system.polling import poll
-from flowctl.text.formatting import plural
 
 up_app = command_app()
 down_app = command_app()

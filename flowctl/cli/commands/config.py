@@ -9,13 +9,13 @@ from typing import Any
 import typer
 
 import flowctl
+from flowctl.base.config.adaptor_urls import redact_url
+from flowctl.base.config.settings import DEFAULTS, redact
+from flowctl.base.text.environments import PRODUCTION
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, is_for_programs, show_object, show_table
 from flowctl.cli.frame.session import Session, session_of
-from flowctl.config.adaptor_urls import redact_url
-from flowctl.config.settings import DEFAULTS, redact
-from flowctl.render.basics.table import values_table
-from flowctl.text.environments import PRODUCTION
+from flowctl.output.render.basics.table import values_table
 
 app = command_app(group=True)
 info_app = command_app()

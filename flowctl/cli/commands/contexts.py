@@ -8,18 +8,18 @@ from typing import Annotated
 import typer
 from msgspec import structs
 
+from flowctl.base.config.contexts import DEFAULT, Context
+from flowctl.base.config.paths import expand
+from flowctl.base.config.settings import load, redact
+from flowctl.base.text import texts
 from flowctl.cli.frame.completion import complete_context
 from flowctl.cli.frame.handled_options import note_handled
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_sheet, show_table
 from flowctl.cli.frame.session import read_text, session_of
-from flowctl.config.contexts import DEFAULT, Context
-from flowctl.config.paths import expand
-from flowctl.config.settings import load, redact
 from flowctl.errors import InvalidInput
-from flowctl.render.basics.table import Column, Sheet, Table
+from flowctl.output.render.basics.table import Column, Sheet, Table
 from flowctl.services.access import account_files, contexts
-from flowctl.text import texts
 
 app = command_app(group=True)
 

@@ -11,21 +11,21 @@ from typing import Annotated, BinaryIO
 
 import typer
 
+from flowctl.base.config.settings import redact
+from flowctl.base.text import texts
+from flowctl.base.text.formatting import plural
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import json_text, print_message, save, show_document, show_object
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
-from flowctl.config.settings import redact
 from flowctl.errors import InvalidInput
 from flowctl.features.hosts.services import addresses
-from flowctl.render.basics.table import VERSION, builtin
+from flowctl.output.render.basics.table import VERSION, builtin
 from flowctl.services.control import Control, open_control
 from flowctl.services.daemons import distribution
 from flowctl.services.maintenance import database, missing_credentials
 from flowctl.services.networks import environment_plans
-from flowctl.text import texts
-from flowctl.text.formatting import plural
 
 app = command_app(group=True)
 

@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import plural
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.completion import complete_address, complete_processor
 from flowctl.cli.frame.lazy import command_app
@@ -22,16 +23,15 @@ from flowctl.cli.frame.session import Session, session_of
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.output.render.basics.kinds import address
+from flowctl.output.render.networks.changes import plan_text
 from flowctl.recipe.syntax.times import moment
-from flowctl.render.basics.kinds import address
-from flowctl.render.networks.changes import plan_text
 from flowctl.services import deletions, operations
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.deletions import ENVIRONMENT
 from flowctl.services.networks import recipes
 from flowctl.services.records import call_changes
-from flowctl.text.formatting import plural
 
 app = command_app()
 

@@ -30,12 +30,12 @@ from flowctl.errors import Unavailable
 from flowctl.model.calls.call_events import Mark, parse_mark
 from flowctl.model.calls.calls import Event
 from flowctl.model.networks.words import OF_RECIPES
-from flowctl.presenters import kinds, wording
+from flowctl.output.presenters import kinds, wording
+from flowctl.output.render.basics.kinds import address
+from flowctl.output.render.basics.table import Document, Table, tables
+from flowctl.output.render.calls.call_tables import events as events_view
+from flowctl.output.render.cluster.stream import line
 from flowctl.recipe.syntax.times import moment
-from flowctl.render.basics.kinds import address
-from flowctl.render.basics.table import Document, Table, tables
-from flowctl.render.calls.call_tables import events as events_view
-from flowctl.render.cluster.stream import line
 from flowctl.services import object_names
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets

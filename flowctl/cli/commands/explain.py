@@ -7,17 +7,17 @@ from typing import Annotated, Any
 
 import typer
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, show_document, show_table
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import NotFound
 from flowctl.model.networks.naming import nearest
+from flowctl.output.render.basics.kinds import KINDS
+from flowctl.output.render.basics.table import values_table
 from flowctl.recipe.syntax import editor_schema
 from flowctl.recipe.syntax.schema import describe
-from flowctl.render.basics.kinds import KINDS
-from flowctl.render.basics.table import values_table
 
 app = command_app()
 

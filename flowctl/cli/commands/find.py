@@ -11,8 +11,8 @@ from flowctl.cli.frame.output import show_table
 from flowctl.cli.frame.session import session_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.tags import selector
-from flowctl.presenters import wording
-from flowctl.render.calls.found_runs import found_runs
+from flowctl.output.presenters import wording
+from flowctl.output.render.calls.found_runs import found_runs
 from flowctl.services.records.call_selectors import no_match
 from flowctl.services.runs import found_runs as search
 

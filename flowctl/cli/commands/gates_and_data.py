@@ -13,7 +13,7 @@ from flowctl.cli.frame.output import print_message, show_done, show_items, show_
 from flowctl.cli.frame.session import read_text, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.nodes import Inline, InlineKind
-from flowctl.render.networks import gates_and_data as views
+from flowctl.output.render.networks import gates_and_data as views
 from flowctl.services.calls import gates_and_data
 from flowctl.services.cluster import health, processors
 from flowctl.services.object_names import refuse_unknown
@@ -56,7 +56,7 @@ def gate_show(
     ],
 ) -> None:
     """Show the details of a gate."""
-    from flowctl.presenters.kinds import sheet
+    from flowctl.output.presenters.kinds import sheet
 
     session = session_of(ctx)
     with session.control() as control:

@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
+from flowctl.base.text.environments import environment_of
 from flowctl.cli.commands.rename import warn_of_order
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
@@ -23,14 +24,13 @@ from flowctl.cli.frame.output import (
 )
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.model.cluster.journal import Entry
-from flowctl.presenters import kinds, wording
-from flowctl.render.basics.table import builtin, cut_footer, tables
-from flowctl.render.networks.history import history as history_view
+from flowctl.output.presenters import kinds, wording
+from flowctl.output.render.basics.table import builtin, cut_footer, tables
+from flowctl.output.render.networks.history import history as history_view
 from flowctl.services import change_log, object_names
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.services.networks import undo as service
-from flowctl.text.environments import environment_of
 
 history_app = command_app()
 undo_app = command_app()

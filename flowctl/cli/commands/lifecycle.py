@@ -11,6 +11,7 @@ from typing import Annotated
 
 import typer
 
+from flowctl.base.text.formatting import first_of
 from flowctl.cli.commands.agents import request_agents_and_wait
 from flowctl.cli.commands.networks import request_networks
 from flowctl.cli.frame.batch import existing_names, for_each
@@ -27,16 +28,15 @@ from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.addresses import has_socket
 from flowctl.model.cluster.fleet import Worker
 from flowctl.model.networks.flow import Processor, Socket
+from flowctl.output.render.basics.kinds import address, is_kind, kind_of
+from flowctl.output.render.basics.table import builtin
 from flowctl.planning import socket_state
 from flowctl.recipe.syntax.times import seconds
-from flowctl.render.basics.kinds import address, is_kind, kind_of
-from flowctl.render.basics.table import builtin
 from flowctl.services import operations
 from flowctl.services.cluster import fleet, health, locks, processors, running_calls, socket_pauses
 from flowctl.services.control import Control
 from flowctl.services.networks import networks, sockets
 from flowctl.services.object_names import split
-from flowctl.text.formatting import first_of
 
 Done = Callable[[Processor, str], str]
 """Return the message for a changed processor; the second argument describes its state."""

@@ -12,8 +12,8 @@ from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
-from flowctl.render.basics.kinds import address
-from flowctl.render.basics.table import builtin
+from flowctl.output.render.basics.kinds import address
+from flowctl.output.render.basics.table import builtin
 from flowctl.services import object_names
 from flowctl.services.cluster import locks
 from flowctl.services.control import Control

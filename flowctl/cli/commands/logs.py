@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import clock_time, harmless, plural
 from flowctl.cli.frame.completion import complete_task_or_processor
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.lazy import command_app
@@ -26,18 +27,17 @@ from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import split_name
 from flowctl.model.calls.tags import selector
+from flowctl.output.render.basics.context_lines import ContextFilter
+from flowctl.output.render.basics.table import builtin
+from flowctl.output.render.cluster.log_lines import run_label
 from flowctl.portable.formats import tables
 from flowctl.recipe.syntax.times import moment
-from flowctl.render.basics.context_lines import ContextFilter
-from flowctl.render.basics.table import builtin
-from flowctl.render.cluster.log_lines import run_label
 from flowctl.services.control import Control
 from flowctl.services.logs import logs as service
 from flowctl.services.logs import remote_logs
 from flowctl.services.networks import sockets
 from flowctl.services.object_names import refuse_unknown, scope
 from flowctl.services.records.tagged_lines import with_tags
-from flowctl.text.formatting import clock_time, harmless, plural
 
 app = command_app()
 REMOTE_TIMEOUT = 5.0

@@ -10,8 +10,8 @@ import typer
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.session import Session, session_of
+from flowctl.output.render.basics.table import builtin
 from flowctl.recipe.syntax.times import seconds
-from flowctl.render.basics.table import builtin
 from flowctl.services import operations
 from flowctl.services.cluster import health, running_calls
 from flowctl.services.control import Control

@@ -8,6 +8,8 @@ from typing import Annotated
 
 import typer
 
+from flowctl.base.system.progress_lines import ProgressLines
+from flowctl.base.text.formatting import plural
 from flowctl.cli.commands.show import list_kind
 from flowctl.cli.frame.completion import complete_queue
 from flowctl.cli.frame.flags import OutputFormat
@@ -24,18 +26,16 @@ from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import QueueName, is_dead
-from flowctl.render.basics.message_bodies import pretty
-from flowctl.render.basics.table import tables
-from flowctl.render.calls.call_tables import messages
-from flowctl.render.networks.flow_tables import queues as queue_table
+from flowctl.output.render.basics.message_bodies import pretty
+from flowctl.output.render.basics.table import tables
+from flowctl.output.render.calls.call_tables import messages
+from flowctl.output.render.networks.flow_tables import queues as queue_table
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.queues import hidden_messages, queues
 from flowctl.services.queues import trash as bins
 from flowctl.services.queues.cancelled_runs import describe_left_out
 from flowctl.services.waits import blocked_messages
-from flowctl.system.progress_lines import ProgressLines
-from flowctl.text.formatting import plural
 
 app = command_app(group=True)
 

@@ -15,7 +15,9 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
+from flowctl.base.system import ssh_calls
+from flowctl.base.text.formatting import plural
 from flowctl.cli.frame import given_network
 from flowctl.cli.frame.completion import complete_network
 from flowctl.cli.frame.flags import OutputFormat
@@ -36,9 +38,9 @@ from flowctl.cli.frame.recipe_variables import given_variables
 from flowctl.cli.frame.session import Session, read_bytes, read_stdin, session_of
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import InvalidInput, Warned
+from flowctl.output.render.basics.table import builtin
+from flowctl.output.render.networks.changes import diff_text, plan_document, plan_text
 from flowctl.recipe.syntax.times import moment, seconds
-from flowctl.render.basics.table import builtin
-from flowctl.render.networks.changes import diff_text, plan_document, plan_text
 from flowctl.services.control import Control
 from flowctl.services.networks import (
     applying,
@@ -51,8 +53,6 @@ from flowctl.services.networks import (
 from flowctl.services.networks.checkouts import with_checkout
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.object_names import the_network
-from flowctl.system import ssh_calls
-from flowctl.text.formatting import plural
 
 if TYPE_CHECKING:
     from flowctl.model.calls.comparisons import Comparison
@@ -571,7 +571,7 @@ def _text(planned: Plan) -> str:
 
 
 def _comparison_text(comparison: Comparison) -> str:
-    from flowctl.render.networks.comparisons import comparison_lines
+    from flowctl.output.render.networks.comparisons import comparison_lines
 
     return "\n" + "".join(f"{row.text}\n" for row in comparison_lines(comparison))
 

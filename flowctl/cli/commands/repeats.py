@@ -15,6 +15,9 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
+from flowctl.base.system.progress_lines import ProgressLines
+from flowctl.base.text import texts
+from flowctl.base.text.formatting import harmless, plural
 from flowctl.cli.commands.queues import report_unserved
 from flowctl.cli.frame.batch import collected, for_each
 from flowctl.cli.frame.completion import (
@@ -51,12 +54,12 @@ from flowctl.model.calls.causes import Explanation
 from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.replay_plans import ReplayPlan
 from flowctl.model.ids import CallId
+from flowctl.output.presenters import empty_listing, kinds, wording
+from flowctl.output.presenters.selection import Selection
+from flowctl.output.render.basics.table import Table, cut_footer, tables
+from flowctl.output.render.calls.call_tables import errors as errors_view
 from flowctl.portable.formats.unset_marks import without_marks
-from flowctl.presenters import empty_listing, kinds, wording
-from flowctl.presenters.selection import Selection
 from flowctl.recipe.syntax.times import moment
-from flowctl.render.basics.table import Table, cut_footer, tables
-from flowctl.render.calls.call_tables import errors as errors_view
 from flowctl.services.calls import calls, earlier_replays, handled_failures, remedies, replays
 from flowctl.services.calls.replays import Choice, Repeat
 from flowctl.services.control import Control
@@ -65,9 +68,6 @@ from flowctl.services.networks import sockets
 from flowctl.services.records.call_selectors import selecting
 from flowctl.services.runs import removed_failures
 from flowctl.services.values.edited_inputs import with_marks
-from flowctl.system.progress_lines import ProgressLines
-from flowctl.text import texts
-from flowctl.text.formatting import harmless, plural
 
 _MANY = 100_000
 """The most failed calls that `retry` and `rm` select with filters."""
@@ -248,7 +248,7 @@ def explain(
 def _show_explanations(
     session: Session, control: Control, explained: list[Explanation], left_out: str
 ) -> None:
-    from flowctl.render.calls.failures import explanation_text, explanations
+    from flowctl.output.render.calls.failures import explanation_text, explanations
 
     if is_for_programs(session.flags):
         show_table(explanations(explained, control.clock.now()), session.flags)
@@ -459,7 +459,7 @@ def _check_replay(is_named: bool, *, is_selected: bool, is_narrowed: bool, has_i
 def _replay_selected(
     session: Session, control: Control, which: CallFilter, *, dry_run: bool, yes: bool
 ) -> None:
-    from flowctl.render.calls.replay_plans import plan_text
+    from flowctl.output.render.calls.replay_plans import plan_text
     from flowctl.services.runs import replay_plans  # other commands here do not need them
 
     flags = session.flags
@@ -491,7 +491,7 @@ def _preview_named(
 
 
 def _show_plan(flags: Flags, plan: ReplayPlan) -> None:
-    from flowctl.render.calls.replay_plans import plan_document, plan_text
+    from flowctl.output.render.calls.replay_plans import plan_document, plan_text
 
     if flags.output is OutputFormat.CSV:
         show_rows(plan_document(plan)["calls"], flags)

@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import duration, first_of, plural, size
 from flowctl.cli.frame import given_network
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_table
@@ -15,13 +16,12 @@ from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import Denied, InvalidInput, Refused
 from flowctl.model.cluster.retention import AGES, OF_NETWORKS, Age, Collected
+from flowctl.output.render.cluster.retention import collection_table
 from flowctl.recipe.syntax.times import seconds
-from flowctl.render.cluster.retention import collection_table
 from flowctl.services.control import Control
 from flowctl.services.maintenance import unused_images
 from flowctl.services.object_names import scope
 from flowctl.services.records import call_changes, retention
-from flowctl.text.formatting import duration, first_of, plural, size
 
 app = command_app()
 

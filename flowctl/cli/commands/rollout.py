@@ -13,9 +13,9 @@ from flowctl.cli.frame.parameters import Timeout
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.cluster.rollouts import RolloutState
+from flowctl.output.render.networks.rollouts import rollout_sheet
 from flowctl.planning.rollout_reports import sentence
 from flowctl.recipe.syntax.times import seconds
-from flowctl.render.networks.rollouts import rollout_sheet
 from flowctl.services.calls import rollout_remedies
 from flowctl.services.networks import rollouts
 

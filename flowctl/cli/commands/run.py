@@ -11,7 +11,9 @@ from typing import Annotated, Any
 
 import typer
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
+from flowctl.base.clock import within
+from flowctl.base.text.formatting import duration, one_line, plural, printable
 from flowctl.cli.frame import given_network
 from flowctl.cli.frame.completion import complete_call
 from flowctl.cli.frame.flags import OutputFormat
@@ -30,21 +32,19 @@ from flowctl.cli.frame.progress import Progressing
 from flowctl.cli.frame.recipe_variables import given_variables
 from flowctl.cli.frame.results import whole_result
 from flowctl.cli.frame.session import Session, read_stdin, session_of
-from flowctl.clock import within
 from flowctl.errors import InvalidInput
 from flowctl.model.local_run import Ending, SocketInputs
 from flowctl.model.networks.words import OF_APPS, words_for
 from flowctl.model.synonyms import option
+from flowctl.output.render.basics.message_bodies import with_descriptions
+from flowctl.output.render.basics.results import result_text
+from flowctl.output.render.basics.table import builtin
+from flowctl.output.render.calls.call_tables import body_value, failure_text, omissions
 from flowctl.recipe.syntax.times import seconds
-from flowctl.render.basics.message_bodies import with_descriptions
-from flowctl.render.basics.results import result_text
-from flowctl.render.basics.table import builtin
-from flowctl.render.calls.call_tables import body_value, failure_text, omissions
 from flowctl.services.control import Control
 from flowctl.services.local import local as local_run
 from flowctl.services.local import run_recipe, trials
 from flowctl.services.networks import embedded_recipes, recipes
-from flowctl.text.formatting import duration, one_line, plural, printable
 
 app = command_app()
 

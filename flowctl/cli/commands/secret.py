@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_table
@@ -13,12 +14,11 @@ from flowctl.cli.frame.parameters import Timeout, Wait
 from flowctl.cli.frame.secret_input import read_secret
 from flowctl.cli.frame.session import session_of
 from flowctl.model.addresses import network_in
-from flowctl.presenters import wording
+from flowctl.output.presenters import wording
+from flowctl.output.render.networks.secret import secrets
 from flowctl.recipe.syntax.times import seconds
-from flowctl.render.networks.secret import secrets
 from flowctl.services.access import secret_values
 from flowctl.services.cluster import health
-from flowctl.text.formatting import first_of, plural
 
 app = command_app(group=True)
 

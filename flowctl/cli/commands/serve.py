@@ -8,12 +8,12 @@ from typing import Annotated
 
 import typer
 
+from flowctl.base.daemons import log
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.listening import BehindProxy, Certificate, Key, is_unencrypted
 from flowctl.cli.frame.output import print_message
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput, Misconfigured
-from flowctl.process import log
 from flowctl.recipe.syntax.times import seconds
 from flowctl.recipe.syntax.units import parse_size
 from flowctl.services.access import accounts

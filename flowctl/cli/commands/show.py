@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
+from flowctl.base.config import toml_source
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
@@ -24,20 +25,19 @@ from flowctl.cli.frame.output import (
 from flowctl.cli.frame.parameters import OfTask, RanBy, Since, Tagged, Targets, Watch
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.cli.frame.watch import watch
-from flowctl.config import toml_source
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import ACTIVE, CallStatus
-from flowctl.presenters import kinds
-from flowctl.presenters.selection import Selection
+from flowctl.output.presenters import kinds
+from flowctl.output.presenters.selection import Selection
+from flowctl.output.render.basics.columns import pick_columns, sort_table
+from flowctl.output.render.basics.kinds import address, plural_of
+from flowctl.output.render.basics.layouts import FILE as LAYOUTS
+from flowctl.output.render.basics.layouts import Layouts, layouts_of
+from flowctl.output.render.basics.table import Table
+from flowctl.output.render.networks import flow_tables as flow_views
 from flowctl.recipe.syntax.times import moment
-from flowctl.render.basics.columns import pick_columns, sort_table
-from flowctl.render.basics.kinds import address, plural_of
-from flowctl.render.basics.layouts import FILE as LAYOUTS
-from flowctl.render.basics.layouts import Layouts, layouts_of
-from flowctl.render.basics.table import Table
-from flowctl.render.networks import flow_tables as flow_views
 from flowctl.services.control import Control
 
 ls_app = command_app()
@@ -245,7 +245,7 @@ def list_kind(
 
 
 def _refuse_unknown(control: Control, kind: str, which: Selection) -> None:
-    from flowctl.presenters import empty_listing  # rarely needed
+    from flowctl.output.presenters import empty_listing  # rarely needed
 
     empty_listing.check(control, kind, which)
 

@@ -9,7 +9,7 @@ import typer
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_table
 from flowctl.cli.frame.session import session_of
-from flowctl.render.cluster.retention import stores_table
+from flowctl.output.render.cluster.retention import stores_table
 from flowctl.services.values import configuration
 
 app = command_app(group=True)

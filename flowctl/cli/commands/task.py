@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from flowctl.base.clock import SystemClock
 from flowctl.cli.commands.show import list_kind
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
@@ -17,9 +18,8 @@ from flowctl.cli.frame.output import (
     warn_ignored,
 )
 from flowctl.cli.frame.session import read_code, session_of
-from flowctl.clock import SystemClock
 from flowctl.errors import FlowError, InvalidInput
-from flowctl.render.networks.functions import functions as view
+from flowctl.output.render.networks.functions import functions as view
 from flowctl.services.editing.editor import edit_text, save_rejected
 from flowctl.services.networks import tasks
 

@@ -15,10 +15,10 @@ from flowctl.cli.frame.output import emit, print_message, show_document, show_do
 from flowctl.cli.frame.parameters import CallerSockets
 from flowctl.cli.frame.session import session_of
 from flowctl.model.cluster.access import Role
-from flowctl.presenters import wording
+from flowctl.output.presenters import wording
+from flowctl.output.render.basics.table import VERSION, builtin
+from flowctl.output.render.cluster.access import tokens as tokens_view
 from flowctl.recipe.syntax.times import seconds
-from flowctl.render.basics.table import VERSION, builtin
-from flowctl.render.cluster.access import tokens as tokens_view
 from flowctl.services.access import tokens
 
 app = command_app(group=True)

@@ -30,10 +30,10 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.run_folding import Unfolding
 from flowctl.model.calls.run_nodes import TracedRun
-from flowctl.render.basics.lines import EMPTY, Line
-from flowctl.render.basics.table import Document, builtin
-from flowctl.render.calls.traces import trace_document, trace_text
-from flowctl.render.calls.waterfall import terminal_lines
+from flowctl.output.render.basics.lines import EMPTY, Line
+from flowctl.output.render.basics.table import Document, builtin
+from flowctl.output.render.calls.traces import trace_document, trace_text
+from flowctl.output.render.calls.waterfall import terminal_lines
 from flowctl.services.calls import queued, replays, run_states
 from flowctl.services.control import Control
 from flowctl.services.records import call_selectors, separate_runs, tags

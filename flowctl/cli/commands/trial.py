@@ -8,7 +8,8 @@ from typing import Annotated
 
 import typer
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
+from flowctl.base.text.formatting import plural
 from flowctl.cli.commands.run import Inputs, RecipePlace, Recorded, given_inputs, one_recipe
 from flowctl.cli.frame import given_network
 from flowctl.cli.frame.flags import OutputFormat
@@ -25,12 +26,11 @@ from flowctl.cli.frame.parameters import Files, Variables
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import FlowError, TimedOut
 from flowctl.model.local_run import Trial
+from flowctl.output.render.calls.call_tables import record_document
+from flowctl.output.render.calls.trials import call_tree, count_calls, failures
 from flowctl.recipe.syntax.times import seconds
-from flowctl.render.calls.call_tables import record_document
-from flowctl.render.calls.trials import call_tree, count_calls, failures
 from flowctl.services.local import trials
 from flowctl.services.networks import embedded_recipes
-from flowctl.text.formatting import plural
 
 app = command_app()
 

@@ -41,10 +41,10 @@ from flowctl.model.networks.flow import (
     Source,
     SourceKind,
 )
+from flowctl.output.render.networks.changes import plan_document
 from flowctl.recipe.changes.change_text import summary
 from flowctl.recipe.load.build import default_module
 from flowctl.recipe.syntax.times import seconds
-from flowctl.render.networks.changes import plan_document
 from flowctl.services.cluster import health, processors
 from flowctl.services.control import Control
 from flowctl.services.networks import network_edits, plugs, sockets, tasks, webhook_addresses

@@ -10,6 +10,8 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
+from flowctl.base.config.contexts import Context
+from flowctl.base.config.settings import redact
 from flowctl.cli.frame import given_network
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.completion import complete_account
@@ -26,13 +28,11 @@ from flowctl.cli.frame.output import (
 )
 from flowctl.cli.frame.parameters import CallerSockets, Yes
 from flowctl.cli.frame.session import Session, session_of
-from flowctl.config.contexts import Context
-from flowctl.config.settings import redact
 from flowctl.errors import InvalidInput, Unavailable
 from flowctl.model.cluster.access import DAEMONS, Account, Right, Role
-from flowctl.presenters import wording
-from flowctl.render.basics.table import VERSION, builtin
-from flowctl.render.cluster import access as views
+from flowctl.output.presenters import wording
+from flowctl.output.render.basics.table import VERSION, builtin
+from flowctl.output.render.cluster import access as views
 from flowctl.services.access import account_files, accounts, callers, contexts, shared_broker
 from flowctl.services.control import Control
 

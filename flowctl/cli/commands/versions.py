@@ -8,6 +8,7 @@ from typing import Annotated
 
 import typer
 
+from flowctl.base.system import ssh_calls
 from flowctl.cli.commands.recipe import Comment, carry_out, confirm, show_plans
 from flowctl.cli.frame import given_network
 from flowctl.cli.frame.completion import complete_network, complete_version
@@ -16,14 +17,13 @@ from flowctl.cli.frame.output import is_whole, show_pages, show_table
 from flowctl.cli.frame.parameters import Timeout, Wait, Yes
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
-from flowctl.presenters import wording
+from flowctl.output.presenters import wording
+from flowctl.output.render.basics.table import tables
+from flowctl.output.render.networks import versions as view
 from flowctl.recipe.syntax.times import seconds
-from flowctl.render.basics.table import tables
-from flowctl.render.networks import versions as view
 from flowctl.services.networks import recipes
 from flowctl.services.networks import versions as service
 from flowctl.services.object_names import refuse_unknown
-from flowctl.system import ssh_calls
 
 versions_app = command_app()
 restore_app = command_app()

@@ -9,7 +9,8 @@ from typing import Annotated
 
 import typer
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
+from flowctl.base.text.formatting import one_line, plural
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, warn_ignored
 from flowctl.cli.frame.parameters import Targets, Timeout
@@ -19,9 +20,9 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import RunId, is_id
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.presenters import kinds
+from flowctl.output.presenters import kinds
+from flowctl.output.render.basics.kinds import address
 from flowctl.recipe.syntax.times import seconds
-from flowctl.render.basics.kinds import address
 from flowctl.services import waiting
 from flowctl.services.calls import calls, queued, remedies
 from flowctl.services.calls.run_progress import RunProgress
@@ -31,7 +32,6 @@ from flowctl.services.control import Control
 from flowctl.services.networks import networks
 from flowctl.services.object_names import words
 from flowctl.services.queues import backlog, queues
-from flowctl.text.formatting import one_line, plural
 
 app = command_app()
 

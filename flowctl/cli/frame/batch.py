@@ -8,7 +8,7 @@ from typing import TypeVar
 
 import typer
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import FlowError, NotFound, Unavailable
 

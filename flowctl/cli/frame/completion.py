@@ -12,7 +12,7 @@ import typer
 
 from flowctl.errors import FlowError
 from flowctl.model.addresses import has_socket
-from flowctl.render.basics.kinds import KINDS, is_kind, kind_of, plural_of
+from flowctl.output.render.basics.kinds import KINDS, is_kind, kind_of, plural_of
 
 if TYPE_CHECKING:
     from flowctl.services.control import Control
@@ -61,7 +61,7 @@ def complete_task_or_processor(ctx: typer.Context, incomplete: str) -> list[str]
 
 def complete_context(incomplete: str) -> list[str]:
     """Complete the name of a context."""
-    from flowctl.config.settings import load
+    from flowctl.base.config.settings import load
     from flowctl.services.access.contexts import names
 
     try:
@@ -81,14 +81,14 @@ def complete_account(ctx: typer.Context, incomplete: str) -> list[str]:
 
 
 def _names(ctx: typer.Context, kind: str) -> list[str]:
-    from flowctl.presenters.kinds import names
+    from flowctl.output.presenters.kinds import names
 
     return read_names(ctx, lambda control: names(control, kind))
 
 
 def read_names(ctx: typer.Context, names: Callable[[Control], list[str]]) -> list[str]:
     """Return the names that a function reads from the cluster; none if that fails."""
-    from flowctl.config.settings import load
+    from flowctl.base.config.settings import load
     from flowctl.services.control import open_control
 
     try:

@@ -12,6 +12,8 @@ from pathlib import Path
 import typer
 from msgspec.structs import replace
 
+from flowctl.base.text import environments
+from flowctl.base.text.environments import PRODUCTION, in_environment
 from flowctl.cli.frame import effects
 from flowctl.cli.frame.effects import Changes, Effect, Network
 from flowctl.cli.frame.given_network import naming_parameters
@@ -20,9 +22,7 @@ from flowctl.cli.frame.output import warn_ignored
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import has_network
-from flowctl.render.basics.kinds import is_kind, kind_of
-from flowctl.text import environments
-from flowctl.text.environments import PRODUCTION, in_environment
+from flowctl.output.render.basics.kinds import is_kind, kind_of
 
 _LISTINGS = frozenset({"ls", "errors"})
 """Words of the commands that list or select objects of all apps."""

@@ -12,17 +12,17 @@ from pathlib import Path
 
 import typer
 
+from flowctl.base.regex import lazy_compile
+from flowctl.base.text.environments import environment_of, in_environment
+from flowctl.base.text.formatting import first_of
 from flowctl.cli.frame import effects
 from flowctl.cli.frame.effects import Changes, Effect, Network
 from flowctl.cli.frame.output import warn_ignored
 from flowctl.cli.frame.session import CONNECT_TIMEOUT, Session, session_of
 from flowctl.errors import FlowError, InvalidInput
-from flowctl.regex import lazy_compile
-from flowctl.render.basics.kinds import is_kind, kind_of, plural_of
+from flowctl.output.render.basics.kinds import is_kind, kind_of, plural_of
 from flowctl.services.calls import named_networks
 from flowctl.services.control import Control, open_control
-from flowctl.text.environments import environment_of, in_environment
-from flowctl.text.formatting import first_of
 
 _SHARED_KINDS = ("node", "agent", "scheduler", "channel")
 _NAMING_OPTIONS = ("socket", "processor", "ran_by", "run", "into")

@@ -14,7 +14,9 @@ from typing import Any
 
 import typer
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
+from flowctl.base.config.cluster_use import PARENT_NETWORK
+from flowctl.base.text.environments import VARIABLE
 from flowctl.cli.frame import effects
 from flowctl.cli.frame.effects import Changes, Effect, Network, Prints
 from flowctl.cli.frame.flags import Flags
@@ -22,10 +24,8 @@ from flowctl.cli.frame.handled_options import HANDLED
 from flowctl.cli.frame.occurrences import Given, given_options, is_leading
 from flowctl.cli.frame.output import print_message, warn_ignored
 from flowctl.cli.frame.session import BEFORE_COMMAND, Session, session_of
-from flowctl.config.cluster_use import PARENT_NETWORK
 from flowctl.errors import InvalidInput
-from flowctl.render.basics.kinds import is_kind
-from flowctl.text.environments import VARIABLE
+from flowctl.output.render.basics.kinds import is_kind
 
 _UNDECLARED = Effect(Changes.ALL, Network.UNUSED, Prints.LISTING)
 _CHANGING = (Changes.SELECTED, Changes.ALL)

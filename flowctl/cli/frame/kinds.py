@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from flowctl.cli.frame.lazy import HelpGroup
-from flowctl.render.basics.kinds import is_kind, kind_of
+from flowctl.output.render.basics.kinds import is_kind, kind_of
 
 
 class KindGroup(HelpGroup):

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
 from flowctl.cli.frame.effects import EFFECTS, Changes
 from flowctl.cli.frame.handled_options import WARNINGS
 from flowctl.cli.frame.occurrences import note_words

@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from flowctl.config.settings import redact
+from flowctl.base.config.settings import redact
 from flowctl.errors import InvalidInput
 
 Management = Annotated[

@@ -20,19 +20,27 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
+from flowctl.base.regex import lazy_compile
+from flowctl.base.system import ssh_calls
+from flowctl.base.text.formatting import harmless, plural, printable
 from flowctl.cli.frame.flags import Flags, OutputFormat, colorful
 from flowctl.cli.frame.handled_options import HANDLED, WARNINGS, note_handled
 from flowctl.cli.frame.output_filters import run_jq, shape_table
 from flowctl.cli.frame.streams import is_utf8, write_stderr
 from flowctl.errors import InvalidInput
-from flowctl.regex import lazy_compile
-from flowctl.render.basics import text_width
-from flowctl.render.basics.columns import column_keys
-from flowctl.render.basics.escapes import escape_controls
-from flowctl.render.basics.table import VERSION, Document, Sheet, Table, builtin, listing, single
-from flowctl.render.basics.tones import STATUS_TONES, Tone
-from flowctl.system import ssh_calls
-from flowctl.text.formatting import harmless, plural, printable
+from flowctl.output.render.basics import text_width
+from flowctl.output.render.basics.columns import column_keys
+from flowctl.output.render.basics.escapes import escape_controls
+from flowctl.output.render.basics.table import (
+    VERSION,
+    Document,
+    Sheet,
+    Table,
+    builtin,
+    listing,
+    single,
+)
+from flowctl.output.render.basics.tones import STATUS_TONES, Tone
 
 if TYPE_CHECKING:
     from typer import Context
@@ -205,7 +213,7 @@ def _write_yaml(pages: Iterable[Table], _flags: Flags) -> Iterator[None]:
     """Write the same text as `to_yaml` of the whole document."""
     from textwrap import indent
 
-    from flowctl.render.basics.yaml import to_yaml
+    from flowctl.output.render.basics.yaml import to_yaml
 
     head = ""
     is_empty = True
@@ -256,7 +264,7 @@ def show_sheet(sheet: Sheet, flags: Flags) -> None:
 def show_document(document: Any, flags: Flags) -> None:
     """Write a document as JSON (one line for jsonl), YAML, or CSV (a row for each item)."""
     if flags.output is OutputFormat.YAML and not flags.jq:
-        from flowctl.render.basics.yaml import to_yaml
+        from flowctl.output.render.basics.yaml import to_yaml
 
         emit_yaml(to_yaml(document))
     elif flags.output is OutputFormat.JSONL or flags.jq:

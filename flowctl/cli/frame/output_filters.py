@@ -10,9 +10,9 @@ from msgspec.structs import replace
 from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.handled_options import note_handled
 from flowctl.errors import InvalidInput
-from flowctl.render.basics.columns import Pick, column_keys, only, pick_columns, sort_table
-from flowctl.render.basics.filters import parse
-from flowctl.render.basics.table import Table
+from flowctl.output.render.basics.columns import Pick, column_keys, only, pick_columns, sort_table
+from flowctl.output.render.basics.filters import parse
+from flowctl.output.render.basics.table import Table
 
 
 def shape_table(table: Table, flags: Flags) -> Table:

@@ -7,11 +7,11 @@ from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING
 
+from flowctl.base.clock import Clock
+from flowctl.base.system.progress_lines import ProgressLines
+from flowctl.base.text.formatting import duration
 from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.output import print_message
-from flowctl.clock import Clock
-from flowctl.system.progress_lines import ProgressLines
-from flowctl.text.formatting import duration
 
 if TYPE_CHECKING:
     from flowctl.services.local.run_recipe import Progress

@@ -10,13 +10,13 @@ import traceback
 from collections.abc import Sequence
 from typing import Any
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
+from flowctl.base.config.paths import find_paths
 from flowctl.cli.frame.flags import requests_json
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.cli.frame.typer_internals import error_message, failed_command
-from flowctl.config.paths import find_paths
 from flowctl.errors import FlowError, Misconfigured, NotFound, Problem, RecipeError, TooLarge
-from flowctl.render.basics.kinds import KINDS, is_kind, kind_of, plural_of
+from flowctl.output.render.basics.kinds import KINDS, is_kind, kind_of, plural_of
 
 
 def report_error(error: FlowError, words: Sequence[str]) -> int:
@@ -61,7 +61,7 @@ def report_usage(error: Exception, words: Sequence[str]) -> int:
 
 def out_of_memory(words: Sequence[str]) -> FlowError:
     """Return the error of a command that ran out of memory, with the size of a file on stdin."""
-    from flowctl.text.formatting import size
+    from flowctl.base.text.formatting import size
 
     if not any(word == "-" or word.endswith("=-") for word in words):
         return TooLarge("the command ran out of memory", remedy="give it more, or less to do")

@@ -5,15 +5,15 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterable
 
+from flowctl.base.text.formatting import harmless
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.handled_options import note_handled
 from flowctl.cli.frame.output import emit, emit_json, print_message, show_document, show_rows
 from flowctl.model.calls.values import JSON, Value, unmarked_value
+from flowctl.output.render.basics.message_bodies import with_descriptions
+from flowctl.output.render.calls.call_tables import body_value
 from flowctl.portable.formats.references import MARK, whole_reference
-from flowctl.render.basics.message_bodies import with_descriptions
-from flowctl.render.calls.call_tables import body_value
 from flowctl.services.control import Control
-from flowctl.text.formatting import harmless
 
 
 def write_result(control: Control, result: Value, flags: Flags) -> None:

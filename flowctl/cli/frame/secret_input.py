@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import sys
 
+from flowctl.base.system import ssh_calls
 from flowctl.cli.frame.session import Session, read_text
 from flowctl.errors import InvalidInput
-from flowctl.system import ssh_calls
 
 
 def read_secret(session: Session, prompt: str, command: str) -> str:

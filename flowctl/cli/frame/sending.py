@@ -6,18 +6,18 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
+from flowctl.base.clock import Clock
+from flowctl.base.text.formatting import plural
 from flowctl.cli.frame import piping
 from flowctl.cli.frame.line_input import open_input
 from flowctl.cli.frame.payloads import Form
-from flowctl.clock import Clock
 from flowctl.errors import FlowError, InvalidInput, PublishFailed
 from flowctl.model.calls.canvas import Node
 from flowctl.model.calls.messages import Payload, SendOptions
-from flowctl.render.basics.table import Document
+from flowctl.output.render.basics.table import Document
 from flowctl.services.calls import balancing, canvases
 from flowctl.services.control import Control
 from flowctl.services.outages import LastKnown, sending
-from flowctl.text.formatting import plural
 
 BATCH = 5000
 BATCH_BYTES = 16 * 1024 * 1024

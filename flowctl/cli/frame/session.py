@@ -14,18 +14,18 @@ from typing import BinaryIO
 
 import typer
 
+from flowctl.base.clock import within
+from flowctl.base.config.settings import Settings, load
+from flowctl.base.system import ssh_calls
+from flowctl.base.text import texts
 from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.handled_options import note_handled
 from flowctl.cli.frame.streams import write_stderr
-from flowctl.clock import within
-from flowctl.config.settings import Settings, load
 from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.services import object_names
 from flowctl.services.control import Control, open_control, without_cluster
 from flowctl.services.outages import sending
 from flowctl.services.records import send_warnings
-from flowctl.system import ssh_calls
-from flowctl.text import texts
 
 BEFORE_COMMAND = "flowctl.before_command"
 """The key in `ctx.meta` of a function that gets the parsed command before it runs."""

@@ -9,7 +9,7 @@ import os
 import sys
 from typing import TextIO
 
-from flowctl.text.formatting import harmless
+from flowctl.base.text.formatting import harmless
 
 _UNWRITABLE = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO, errno.EBADF})
 

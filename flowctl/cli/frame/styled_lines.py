@@ -5,13 +5,13 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterable
 
+from flowctl.base.text.formatting import printable
 from flowctl.cli.frame.flags import Flags, colorful
 from flowctl.cli.frame.output import emit_styled
 from flowctl.cli.frame.streams import is_utf8
-from flowctl.render.basics.ascii_text import to_ascii
-from flowctl.render.basics.lines import Line, Span
-from flowctl.render.basics.tones import Tone
-from flowctl.text.formatting import printable
+from flowctl.output.render.basics.ascii_text import to_ascii
+from flowctl.output.render.basics.lines import Line, Span
+from flowctl.output.render.basics.tones import Tone
 
 _STYLES = {
     Tone.STRONG: "1",

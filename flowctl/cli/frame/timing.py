@@ -8,10 +8,10 @@ from typing import Annotated
 
 import typer
 
+from flowctl.base.clock import boot_id
 from flowctl.cli.frame.streams import write_stderr
-from flowctl.clock import boot_id
 from flowctl.model.calls.timing import CallTimes
-from flowctl.render.calls.call_times import times_text
+from flowctl.output.render.calls.call_times import times_text
 from flowctl.services.control import Control, connect_broker
 
 IsTimed = Annotated[

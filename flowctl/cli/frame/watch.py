@@ -7,13 +7,13 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from flowctl.base.system.polling import poll
+from flowctl.base.text.formatting import clock_time
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.output import emit_styled, grid, show_lines, show_names
 from flowctl.cli.frame.output_filters import shape_table
-from flowctl.render.basics.table import Table
+from flowctl.output.render.basics.table import Table
 from flowctl.services.control import Control
-from flowctl.system.polling import poll
-from flowctl.text.formatting import clock_time
 
 _PAUSE = 1.0
 

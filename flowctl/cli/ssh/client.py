@@ -18,16 +18,16 @@ import msgspec
 import typer
 
 import flowctl
-from flowctl import exit_codes
+from flowctl.base import exit_codes
+from flowctl.base.config.installed_cluster import CURRENT
+from flowctl.base.config.ssh_addresses import login_and_program
+from flowctl.base.system import ssh_calls
 from flowctl.cli.frame.session import Session
 from flowctl.cli.frame.streams import mute
 from flowctl.cli.ssh.link import Kind, Link, Request
-from flowctl.config.installed_cluster import CURRENT
-from flowctl.config.ssh_addresses import login_and_program
 from flowctl.errors import FlowError, Misconfigured, OutcomeUnknown, Refused, Unavailable
 from flowctl.features.hosts.rules.host_install import ROOT_PATH, USER_PATH
 from flowctl.features.hosts.services import ssh
-from flowctl.system import ssh_calls
 
 _PLACES = (
     "flowctl",

@@ -18,13 +18,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import flowctl
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.config.settings import HOST_CONTEXT
+from flowctl.base.system import ssh_calls
 from flowctl.cli.frame.session import Session
 from flowctl.cli.ssh.link import Kind, Link, Request
-from flowctl.config.settings import HOST_CONTEXT
 from flowctl.errors import NotFound
 from flowctl.services.control import current_user
-from flowctl.system import ssh_calls
 
 if TYPE_CHECKING:
     from _typeshed import ReadableBuffer, WriteableBuffer

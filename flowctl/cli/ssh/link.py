@@ -1,7 +1,7 @@
 """The messages between client and host, on the stdin and stdout of one SSH session.
 
 Each is a *frame*: its kind, its length and its content. Both ends have the same version of flowctl.
-The main thread of an end makes calls and answers them (`flowctl.system.ssh_calls`); a call may
+The main thread of an end makes calls and answers them (`flowctl.base.system.ssh_calls`); a call may
 cause one in the other direction before it returns.
 """
 
@@ -20,10 +20,11 @@ from typing import IO, Any, get_type_hints
 import msgspec
 from msgspec import Raw, Struct
 
-from flowctl import decoding, errors
+from flowctl import errors
+from flowctl.base import decoding
+from flowctl.base.system.ssh_calls import name_of
 from flowctl.cli.frame.session import Session
 from flowctl.errors import FlowError, InvalidInput, Problem, Refused
-from flowctl.system.ssh_calls import name_of
 
 _HEAD = struct.Struct("!BQ")
 _OWN = ("session", "control")

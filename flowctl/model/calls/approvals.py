@@ -10,6 +10,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
+from flowctl.base.text.approval_links import LINK_PREFIX
 from flowctl.model.addresses import SocketName
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.held_calls import HeldCall
@@ -17,7 +18,6 @@ from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.tags import Tag
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
-from flowctl.text.approval_links import LINK_PREFIX
 
 LINK_PATH = "/approve/"
 LINK_HEADER = "x-flowctl-link"

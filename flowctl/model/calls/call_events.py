@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from msgspec import Struct
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import SocketName
 from flowctl.model.calls.calls import Event

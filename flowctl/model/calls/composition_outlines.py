@@ -12,6 +12,7 @@ from datetime import datetime
 from itertools import groupby
 from typing import Any
 
+from flowctl.base.text.formatting import duration
 from flowctl.model.calls.canvas import (
     Deadline,
     Guard,
@@ -24,7 +25,6 @@ from flowctl.model.calls.canvas import (
     name_of,
     nodes,
 )
-from flowctl.text.formatting import duration
 
 OUTLINE = "(composition)"
 STEPS = "(steps)"

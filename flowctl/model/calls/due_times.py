@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
+from flowctl.base.regex import lazy_compile
 from flowctl.errors import Malformed
 from flowctl.model.calls import field_paths
 from flowctl.model.calls.messages import Message
 from flowctl.model.networks.waits import Delay
 from flowctl.portable.tasks.durations import LONGEST_DELAY
-from flowctl.regex import lazy_compile
 
 _UNIX_TEXT = lazy_compile(r"[0-9]{10,13}(\.[0-9]+)?")
 _SECONDS, _MILLISECONDS = 1e9, 1e12

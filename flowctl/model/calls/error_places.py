@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flowctl.regex import lazy_compile
+from flowctl.base.regex import lazy_compile
 
 _FRAME = lazy_compile(r'(?m)^[ |]*File "(.+)", line (\d+), in (.+)')
 _START = "Traceback (most recent call last):"

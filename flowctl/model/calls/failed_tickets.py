@@ -26,7 +26,7 @@ from typing import NamedTuple
 import msgspec
 from msgspec import structs
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import AWAITED, GATHER
 from flowctl.model.calls.calls import Call, Event

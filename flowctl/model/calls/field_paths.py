@@ -21,7 +21,9 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.regex import lazy_compile
+from flowctl.base.text.approval_links import hide_links
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.networks.flow import Argument
@@ -33,8 +35,6 @@ from flowctl.portable.formats.references import (
     references_in,
     substitute,
 )
-from flowctl.regex import lazy_compile
-from flowctl.text.approval_links import hide_links
 
 MAX_PATH = 200
 """Characters of a path."""

@@ -11,7 +11,7 @@ from contextlib import suppress
 import msgspec
 from msgspec import structs
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.values import HIDDEN, Value
 from flowctl.portable.celery.hidden_arguments import STAND_IN

@@ -6,10 +6,10 @@ import base64
 
 from msgspec import Struct, json
 
+from flowctl.base.text.approval_links import hide_links_in_body
 from flowctl.model.calls.values import ARGUMENTS as ARGUMENTS
 from flowctl.model.calls.values import HIDDEN, JSON, MAX_RECORDED_INPUT, Value
 from flowctl.portable.formats.references import KEY
-from flowctl.text.approval_links import hide_links_in_body
 
 _BASE64 = "base64;"
 

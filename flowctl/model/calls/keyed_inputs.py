@@ -12,6 +12,7 @@ from datetime import datetime
 
 from msgspec import Raw, json
 
+from flowctl.base.text.formatting import first_of
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.canvas import Node, Step, nodes
 from flowctl.model.calls.inputs import ARGUMENTS, as_json
@@ -20,7 +21,6 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.portable.formats.fingerprints import Fingerprint, fingerprint
 from flowctl.portable.formats.references import LARGE
-from flowctl.text.formatting import first_of
 
 Fingerprints = dict[CallId, Fingerprint]
 

@@ -17,10 +17,10 @@ from typing import Any, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import one_line, plural, printable, size
 from flowctl.model.calls.comparisons import FieldChange
 from flowctl.model.calls.field_paths import FieldPlace, children, path_text
 from flowctl.portable.formats.references import is_reference
-from flowctl.text.formatting import one_line, plural, printable, size
 
 Outputs = Mapping[str, Any]
 """All that a call produced, as decoded values: its `RESULT`, and lists such as `(sent)`."""

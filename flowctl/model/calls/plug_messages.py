@@ -8,7 +8,7 @@ from datetime import datetime
 
 import msgspec
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import Malformed
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call

@@ -12,11 +12,11 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.model.addresses import QueueName, socket_of
 from flowctl.model.calls.waits import behind_text
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
-from flowctl.text.formatting import first_of, plural
 
 
 class RunStatus(StrEnum):

@@ -11,12 +11,12 @@ from datetime import datetime
 
 from msgspec import Struct
 
+from flowctl.base.text.formatting import first_of
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.ids import RunId
 from flowctl.model.states import CallStatus
-from flowctl.text.formatting import first_of
 
 STARTED_RUNS = "started runs"
 """The action of these events."""

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
+from flowctl.base.text.approval_links import hide_links
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import QueueName, SocketName
 from flowctl.model.calls.field_paths import canonical, find
@@ -23,7 +24,6 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Argument, Socket
 from flowctl.portable.tasks.tags import MAX_TAGS, NAME
-from flowctl.text.approval_links import hide_links
 
 MAX_TERM = 1000
 """Characters of a part of a selector."""

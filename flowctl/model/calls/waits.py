@@ -7,9 +7,9 @@ from datetime import datetime
 
 from msgspec import Struct
 
+from flowctl.base.text.formatting import age, one_line, plural
 from flowctl.model.addresses import SocketName
 from flowctl.model.calls.held_calls import HeldCall, HoldReason
-from flowctl.text.formatting import age, one_line, plural
 
 JOIN, DELAY, PAUSE = "join", "delay", "pause"
 """Reasons beside those of `HoldReason`."""

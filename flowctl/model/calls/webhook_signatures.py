@@ -8,9 +8,9 @@ import hmac
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from flowctl.base.text.formatting import duration
 from flowctl.errors import Denied, Misconfigured
 from flowctl.model.networks.webhooks import Scheme, Webhook
-from flowctl.text.formatting import duration
 
 Headers = Mapping[str, str]
 _TIME_DIGITS = 12

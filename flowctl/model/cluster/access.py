@@ -7,7 +7,7 @@ from enum import StrEnum
 
 from msgspec import Struct
 
-from flowctl.text.environments import covers
+from flowctl.base.text.environments import covers
 
 
 class Right(StrEnum):

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 
 from msgspec import Struct, json
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.model.addresses import socket_prefix
 from flowctl.model.cluster.charts import Traffic, percentiles
 

@@ -6,7 +6,7 @@ from datetime import datetime
 
 from msgspec import Struct
 
-from flowctl.text.formatting import clock_time
+from flowctl.base.text.formatting import clock_time
 
 
 class Lock(Struct, frozen=True, kw_only=True):

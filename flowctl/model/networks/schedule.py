@@ -7,8 +7,8 @@ from typing import Annotated
 
 from msgspec import Struct, structs
 
+from flowctl.base.text.formatting import duration
 from flowctl.model.declarations import RecipeKey
-from flowctl.text.formatting import duration
 
 
 class Catchup(StrEnum):

@@ -13,7 +13,7 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import InvalidInput
 
 MAX_SIZE = 100 << 20

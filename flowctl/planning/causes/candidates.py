@@ -21,13 +21,13 @@ from typing import Any, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.regex import lazy_compile
 from flowctl.model.calls.causes import CallCondition, SampledCall
 from flowctl.model.calls.field_paths import MAX_TEXT, FieldPlace, path_text, walk
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.values import JSON, Value
 from flowctl.portable.formats.references import KEY
-from flowctl.regex import lazy_compile
 
 LEAST_CALLS = 3
 """Fewer calls have nothing in common."""

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import one_line, plural, printable
 from flowctl.model.calls.causes import CallCondition, CallSample, Cause, SampledCall, SampleSize
 from flowctl.model.calls.values import Value
 from flowctl.planning.causes import candidates
@@ -21,7 +22,6 @@ from flowctl.planning.causes.candidates import LEAST_CALLS, InputFields
 from flowctl.planning.causes.search import CauseSearch, FoundCause
 from flowctl.planning.causes.sentences import cause_text, count_text
 from flowctl.portable.formats.references import full_size
-from flowctl.text.formatting import one_line, plural, printable
 
 _UNIQUE = 0.9
 """Share of different inputs among successful calls from which equal inputs are taken as repeats."""

@@ -6,9 +6,9 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
+from flowctl.base.regex import lazy_compile
+from flowctl.base.text.formatting import clock_time, one_line, percent, plural
 from flowctl.model.calls.causes import CallCondition, Cause, SampleSize
-from flowctl.regex import lazy_compile
-from flowctl.text.formatting import clock_time, one_line, percent, plural
 
 _ORDER = {"input": 0, "version": 1, "host": 2, "time": 3}
 _WORD = lazy_compile(r"(?!(?:true|false|null)\Z)[^\W\d][\w.@/-]{0,59}")

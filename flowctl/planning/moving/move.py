@@ -13,6 +13,7 @@ from collections.abc import Iterator, Set
 
 from msgspec import Struct
 
+from flowctl.base.text.formatting import duration
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.placement import Create, PlacementStep, Resize, Resume, Retire
 from flowctl.model.networks.flow import Processor
@@ -20,7 +21,6 @@ from flowctl.model.states import DeploymentStatus, Desired, WorkerStatus
 from flowctl.planning.desired_concurrency import is_serial, target_concurrency
 from flowctl.planning.moving.layout import Layout, owner_of
 from flowctl.planning.placement import Key, place_of, unused_names
-from flowctl.text.formatting import duration
 
 START_LIMIT = 900.0
 """Seconds in which the new executors must be ready, including the build of their environment."""

@@ -13,12 +13,12 @@ from dataclasses import dataclass
 from math import inf
 from typing import NamedTuple
 
+from flowctl.base.system.backoff import Backoff
 from flowctl.model.cluster.fleet import Agent
 from flowctl.planning.free_capacity import is_draining, is_gone, takes_new
 from flowctl.planning.moving.layout import Layout
 from flowctl.planning.moving.move import Move
 from flowctl.planning.placement import Key
-from flowctl.system.backoff import Backoff
 
 STABLE_AFTER = 600.0
 """Seconds of service after which the earlier departures of an agent are forgotten."""

@@ -7,12 +7,12 @@ from typing import Any
 
 import msgspec
 
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.text.formatting import one_line, plain
 from flowctl.model.cluster.journal import Difference
 from flowctl.model.networks.locks import Lock
 from flowctl.model.synonyms import current_of
 from flowctl.recipe.changes.diff import Change, Changes
-from flowctl.text.formatting import one_line, plain
 
 SIGNS = {"add": "+", "update": "~", "remove": "-"}
 """The sign of each action, in the order in which they are counted."""

@@ -12,7 +12,7 @@ from typing import Any, Literal
 
 from msgspec import Struct, structs
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import Conflict
 from flowctl.model.addresses import SocketName, processor_of, socket_name
 from flowctl.model.cluster.journal import DesiredState, Difference, new_names, reversed_differences

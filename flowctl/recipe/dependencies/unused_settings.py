@@ -6,9 +6,9 @@ import posixpath
 import re
 from collections.abc import Iterable, Iterator
 
+from flowctl.base.text.formatting import first_of
 from flowctl.recipe.dependencies import pyproject
 from flowctl.recipe.dependencies.collected import Dependencies, Tool, dig
-from flowctl.text.formatting import first_of
 
 INDEX_VARIABLE = re.compile(r"(PIP|UV)_(EXTRA_)?INDEX_URL|UV_(DEFAULT_)?INDEX")
 _LOGIN_VARIABLE = re.compile(r"(UV_INDEX|POETRY_HTTP_BASIC)_\w+_(USERNAME|PASSWORD)")

@@ -13,7 +13,8 @@ from typing import Any
 
 from msgspec import Struct, structs
 
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.text.formatting import plural
 from flowctl.errors import Conflict
 from flowctl.model.addresses import SocketName, has_network, processor_of, reference_to
 from flowctl.model.cluster.journal import DesiredState, Difference
@@ -30,7 +31,6 @@ from flowctl.recipe.changes.diff import (
     without_load,
 )
 from flowctl.recipe.editing.draft_edits import renamed_live, with_new_names
-from flowctl.text.formatting import plural
 
 
 class DraftEdit(Struct, frozen=True, kw_only=True):

@@ -10,12 +10,12 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator
 
+from flowctl.base.text.formatting import printable
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.naming import plug_name
 from flowctl.recipe.load.parse import compose
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.document import Listing, MappingNode, Node
-from flowctl.text.formatting import printable
 
 END = "end"
 """The path of comments after all keys."""

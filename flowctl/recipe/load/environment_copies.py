@@ -6,12 +6,12 @@ from collections.abc import Collection
 
 from msgspec import structs
 
+from flowctl.base.text.environments import address_in, in_environment
 from flowctl.model.addresses import Address, has_network, network_in, reference_to
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.recipe.load.build import in_order
 from flowctl.recipe.load.canvases import called_sockets, rename_sockets
 from flowctl.recipe.syntax.expression import read, write
-from flowctl.text.environments import address_in, in_environment
 
 
 def named_networks(spec: NetworkSpec) -> set[str]:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from msgspec import Struct, structs
 
+from flowctl.base.text.formatting import printable
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.naming import plug_name
@@ -18,7 +19,6 @@ from flowctl.recipe.load.read import read
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.document import Listing, MappingNode, Node
 from flowctl.recipe.syntax.schema import PLUG
-from flowctl.text.formatting import printable
 
 
 class _FoundComment(Struct, frozen=True):

@@ -15,6 +15,7 @@ from typing import Any
 import yaml
 from msgspec import structs
 
+from flowctl.base.text import texts
 from flowctl.errors import NotText, Problem, RecipeError
 from flowctl.model.addresses import socket_name
 from flowctl.model.networks.flow import NetworkSpec
@@ -57,7 +58,6 @@ from flowctl.recipe.syntax.yaml_errors import (
     explain,
     misplaced_blank,
 )
-from flowctl.text import texts
 
 LARGEST = 1_000_000
 """Maximum length of a recipe in characters."""

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta, tzinfo
 
+from flowctl.base.regex import lazy_compile
 from flowctl.errors import InvalidInput
 from flowctl.portable.tasks.durations import seconds_of
-from flowctl.regex import lazy_compile
 
 _LONGEST = 36_500 * 86_400.0
 """100 years; longer durations overflow timers and dates."""

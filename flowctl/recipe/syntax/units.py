@@ -7,9 +7,9 @@ from __future__ import annotations
 
 import re
 
+from flowctl.base.regex import lazy_compile
 from flowctl.model.networks.limits import RATE_UNITS
 from flowctl.portable.tasks.durations import seconds_of
-from flowctl.regex import lazy_compile
 
 LONGEST = 10 * 365 * 86400.0
 """Maximum duration in a recipe: ten years."""

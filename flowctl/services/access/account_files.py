@@ -20,14 +20,14 @@ from pathlib import Path
 
 from msgspec import Struct, structs
 
-from flowctl import decoding
-from flowctl.config import passwords, toml_source
-from flowctl.config.contexts import Context, contexts_in
-from flowctl.config.settings import Settings
-from flowctl.config.url_files import NamedFile, files_in, with_files
+from flowctl.base import decoding
+from flowctl.base.config import passwords, toml_source
+from flowctl.base.config.contexts import Context, contexts_in
+from flowctl.base.config.settings import Settings
+from flowctl.base.config.url_files import NamedFile, files_in, with_files
+from flowctl.base.system.files import write_atomically
 from flowctl.errors import InvalidInput, Misconfigured
 from flowctl.services.access import contexts
-from flowctl.system.files import write_atomically
 
 _PUBLIC_PART = re.compile(
     r"-----BEGIN ((?:TRUSTED )?CERTIFICATE|X509 CRL)-----[A-Za-z0-9+/=\s]+-----END \1-----"

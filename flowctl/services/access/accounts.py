@@ -19,9 +19,11 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from flowctl.base.config.addresses import with_login
+from flowctl.base.config.contexts import DEFAULT, Context
+from flowctl.base.text import environments
+from flowctl.base.text.formatting import first_of
 from flowctl.broker.rabbit.management.permissions import is_unlimited
-from flowctl.config.addresses import with_login
-from flowctl.config.contexts import DEFAULT, Context
 from flowctl.errors import Conflict, Denied, FlowError, InvalidInput, NotFound, Refused, Unavailable
 from flowctl.model.addresses import address_of, socket_prefix
 from flowctl.model.cluster.access import DAEMONS, LIMITED, RIGHTS, Account, Right, Role
@@ -30,8 +32,6 @@ from flowctl.services import change_log
 from flowctl.services.access import callers
 from flowctl.services.control import Control, current_user
 from flowctl.services.queues import queues
-from flowctl.text import environments
-from flowctl.text.formatting import first_of
 
 if TYPE_CHECKING:
     from flowctl.broker.rabbit.management.management import RabbitAccounts, SavedUser

@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING, Any
 
 from msgspec import structs
 
-from flowctl.config import toml_source
-from flowctl.config.contexts import DEFAULT, Context, check
-from flowctl.config.settings import Settings, known_contexts, redact
-from flowctl.config.ssh_addresses import ssh_url
+from flowctl.base.config import toml_source
+from flowctl.base.config.contexts import DEFAULT, Context, check
+from flowctl.base.config.settings import Settings, known_contexts, redact
+from flowctl.base.config.ssh_addresses import ssh_url
+from flowctl.base.system.files import write_atomically
+from flowctl.base.text import texts
 from flowctl.errors import Conflict, InvalidInput, Misconfigured, NotFound
-from flowctl.system.files import write_atomically
-from flowctl.text import texts
 
 if TYPE_CHECKING:
     from tomlkit import TOMLDocument

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from msgspec import structs
 
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import Refused
 from flowctl.model.addresses import address_prefix
 from flowctl.model.cluster.access import Account, Right
@@ -14,7 +15,6 @@ from flowctl.services import change_log
 from flowctl.services.access import accounts
 from flowctl.services.access.callers import Login
 from flowctl.services.control import Control
-from flowctl.text.formatting import first_of
 
 _DELETED = "~deleted"
 """A suffix that makes a name which no network can have.

@@ -12,8 +12,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 from urllib.parse import parse_qsl, quote, unquote, urlsplit
 
-from flowctl.config.adaptor_urls import secrets_in
-from flowctl.config.settings import Settings
+from flowctl.base.config.adaptor_urls import secrets_in
+from flowctl.base.config.settings import Settings
 from flowctl.errors import FlowError
 from flowctl.model.networks.secret import MIN_LENGTH
 from flowctl.services.access import contexts, secret_keys

@@ -13,10 +13,10 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
+from flowctl.base.text import texts
 from flowctl.errors import Malformed, Misconfigured, NotText, Refused
 from flowctl.model.addresses import address_of
 from flowctl.model.networks.secret import Secret
-from flowctl.text import texts
 
 REMEDY = "copy the file from a host that has it: see docs/guides/secrets.md"
 
@@ -40,7 +40,9 @@ class PrivateKeys:
             Refused: its key is not in the file, or it was not encrypted for this secret.
             Misconfigured: the file cannot be used.
         """
-        from flowctl.config import encryption  # loads slowly, and most processors have no secrets
+        from flowctl.base.config import (
+            encryption,  # loads slowly, and most processors have no secrets
+        )
 
         name = address_of(secret.network, secret.name)
         private = None
@@ -120,7 +122,7 @@ def _read_text(path: Path) -> str:
 
 
 def _keys_by_id(text: str, path: Path) -> dict[str, str]:
-    from flowctl.config import encryption
+    from flowctl.base.config import encryption
 
     # Earlier releases appended a key to a last line that had no line break.
     keys = text.replace(encryption.PREFIX, f" {encryption.PREFIX}").split()

@@ -13,7 +13,8 @@ from collections.abc import Callable, Mapping
 
 from msgspec import structs
 
-from flowctl.config import encryption
+from flowctl.base.config import encryption
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.model.addresses import Address, address_of
 from flowctl.model.cluster.access import Right
@@ -32,7 +33,6 @@ from flowctl.services import change_log
 from flowctl.services.access import secret_keys
 from flowctl.services.control import Control, current_user
 from flowctl.services.object_names import scope, split, the_network
-from flowctl.text.formatting import first_of, plural
 
 NEW_KEY = "flowctl secret new-key"
 REENCRYPT = "flowctl secret reencrypt"

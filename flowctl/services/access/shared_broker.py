@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from flowctl.base.text.formatting import plural
 from flowctl.model.cluster.access import Account
 from flowctl.services.control import Control
-from flowctl.text.formatting import plural
 
 REMEDY = (
     "move flowctl to a separate virtual host: "

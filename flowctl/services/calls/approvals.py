@@ -15,6 +15,8 @@ from datetime import datetime
 
 from msgspec import structs
 
+from flowctl.base.text.approval_links import hide_links_in_body
+from flowctl.base.text.formatting import one_line, printable
 from flowctl.errors import (
     Conflict,
     Denied,
@@ -48,8 +50,6 @@ from flowctl.services.networks.renamed_queues import present_sockets
 from flowctl.services.object_names import scope
 from flowctl.services.queues import stored_calls
 from flowctl.services.records import tags as run_tags
-from flowctl.text.approval_links import hide_links_in_body
-from flowctl.text.formatting import one_line, printable
 
 MAX_NAME = 80
 """Characters of the name that the user of a link, or a program, gives."""

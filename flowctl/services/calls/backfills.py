@@ -14,6 +14,7 @@ from itertools import islice
 from msgspec import Struct
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import plural
 from flowctl.errors import InvalidInput
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Entry
@@ -25,7 +26,6 @@ from flowctl.services import change_log
 from flowctl.services.calls import schedules
 from flowctl.services.control import Control
 from flowctl.services.records import retention
-from flowctl.text.formatting import plural
 
 MAX_TIMES = 10_000
 """Due times in one backfill."""

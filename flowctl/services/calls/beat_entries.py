@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from msgspec import Struct
 from msgspec.structs import replace
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import InvalidInput, StateDenied
 from flowctl.model.addresses import processor_of
 from flowctl.model.networks.schedule import Schedule

@@ -17,7 +17,7 @@ from datetime import timedelta
 
 from msgspec import Struct, structs
 
-from flowctl.clock import within
+from flowctl.base.clock import within
 from flowctl.errors import (
     CallFailed,
     FlowError,

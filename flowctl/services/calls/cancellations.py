@@ -16,8 +16,8 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
+from flowctl.base.clock import SystemClock
 from flowctl.broker.base import MAX_SEARCHED
-from flowctl.clock import SystemClock
 from flowctl.errors import BrokerUnavailable, Denied, NotFound, Refused, StateDenied
 from flowctl.model.addresses import processor_of
 from flowctl.model.calls.call_queries import Cancelled, CancelledCall

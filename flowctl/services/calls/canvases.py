@@ -12,7 +12,7 @@ from datetime import datetime
 
 from msgspec import Struct, structs
 
-from flowctl.clock import time_left
+from flowctl.base.clock import time_left
 from flowctl.errors import (
     BrokerUnavailable,
     InvalidInput,

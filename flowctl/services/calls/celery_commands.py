@@ -13,7 +13,7 @@ from typing import Any
 
 from msgspec import json
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.model.ids import new_id
 from flowctl.portable.celery.entries import DELETED, JSON, LASTING, Entry
 from flowctl.portable.tasks.derived_ids import derived_id

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import Denied
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.hidden_inputs import USUAL_STAND_IN, is_hidden_by_sender

@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 from math import inf
 
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.errors import FlowError, NotFound, TimedOut
 from flowctl.model.addresses import network_of
 from flowctl.model.calls.call_queries import Cancelled

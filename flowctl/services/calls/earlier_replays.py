@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 
+from flowctl.base.text.formatting import plural
 from flowctl.errors import StateDenied
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.runs import replayed_text
 from flowctl.services.control import Control
-from flowctl.text.formatting import plural
 
 
 def of_ids(control: Control, ids: Iterable[str]) -> dict[str, list[str]]:

@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
 
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import Denied
 from flowctl.model.addresses import QueueName, network_of
 from flowctl.model.calls.calls import Call
@@ -19,7 +20,6 @@ from flowctl.services.calls import earlier_replays, overlapping_retries
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import queues
-from flowctl.text.formatting import first_of, plural
 
 
 def handlers(control: Control, calls: Sequence[Call]) -> list[tuple[Call, Plug]]:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 import re
 
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.text import texts
 from flowctl.errors import InvalidInput, NotText
 from flowctl.portable.formats import json_values
-from flowctl.text import texts
 
 _CAUSES = (
     (

@@ -13,6 +13,7 @@ from math import inf
 
 from msgspec.structs import replace
 
+from flowctl.base.system.backoff import Backoff
 from flowctl.errors import NotFound, Unavailable
 from flowctl.model.addresses import NO_QUEUE, QueueName, SocketName, split_queue
 from flowctl.model.calls.calls import Answer, Call
@@ -23,7 +24,6 @@ from flowctl.model.states import AgentStatus, CallStatus, WorkerStatus
 from flowctl.services.calls import calls, queued
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
-from flowctl.system.backoff import Backoff
 
 CANCELLED_WITHIN = 5.0
 """Seconds after which all started calls of a cancelled run are recorded."""

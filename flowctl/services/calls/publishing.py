@@ -14,8 +14,10 @@ from concurrent.futures import Future
 from contextlib import suppress
 from itertools import islice
 
+from flowctl.base.clock import time_left, until_deadline, within
+from flowctl.base.system.backoff import Backoff
+from flowctl.base.system.polling import poll
 from flowctl.broker.properties import encode_all, to_properties
-from flowctl.clock import time_left, until_deadline, within
 from flowctl.errors import (
     FULL,
     BrokerDenied,
@@ -38,8 +40,6 @@ from flowctl.services.outages import (
     sending,
 )
 from flowctl.services.queues import queues
-from flowctl.system.backoff import Backoff
-from flowctl.system.polling import poll
 
 BATCH = 500
 """Messages per batch."""

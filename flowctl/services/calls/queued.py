@@ -11,6 +11,7 @@ from contextlib import suppress
 
 from msgspec import Struct, structs
 
+from flowctl.base.text.formatting import clock_time, plural
 from flowctl.broker.base import Envelope, QueuePosition
 from flowctl.errors import Denied, NotFound, StateDenied, TimedOut
 from flowctl.model.addresses import (
@@ -43,7 +44,6 @@ from flowctl.services.queues import backlog, hidden_messages, queues, stored_cal
 from flowctl.services.records import events, tags
 from flowctl.services.waiting import ConditionState
 from flowctl.services.waits import waits
-from flowctl.text.formatting import clock_time, plural
 
 _SEARCHES = (1.0, 2.5)
 """Seconds to wait for the record of a call after each search of RabbitMQ.

@@ -24,6 +24,8 @@ from itertools import islice
 
 from msgspec import Struct, structs
 
+from flowctl.base.text.approval_links import has_hidden_link
+from flowctl.base.text.formatting import plural
 from flowctl.errors import (
     BrokerUnavailable,
     Denied,
@@ -81,8 +83,6 @@ from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog, queues, stored_calls
 from flowctl.services.queues.letter_origins import origin_finder
 from flowctl.services.records import call_changes, call_descent, call_pages, tags
-from flowctl.text.approval_links import has_hidden_link
-from flowctl.text.formatting import plural
 
 _FAR = 10_000
 """The minimum number of failures that are searched for those without a retry."""

@@ -17,10 +17,11 @@ from weakref import WeakValueDictionary
 
 from msgspec.structs import replace
 
+from flowctl.base.clock import until_deadline, within
+from flowctl.base.forking import ProcessBound
+from flowctl.base.system.backoff import Backoff
 from flowctl.broker.replies import TIMES, read_reply, reply_message
-from flowctl.clock import until_deadline, within
 from flowctl.errors import NotFound, TimedOut, Unavailable
-from flowctl.forking import ProcessBound
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.cancellation_keys import Recipient
 from flowctl.model.calls.canvas import Composed, Node
@@ -36,7 +37,6 @@ from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.outages import needing_database, sending
 from flowctl.services.queues import backlog
-from flowctl.system.backoff import Backoff
 
 T = TypeVar("T")
 SLOW_POLL = Backoff(1.0, 5.0, factor=1.5)

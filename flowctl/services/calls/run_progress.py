@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from functools import partial
 from math import inf
 
+from flowctl.base.text.formatting import plural
 from flowctl.errors import Denied, NotFound, Refused
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.call_events import LOST_START
@@ -24,7 +25,6 @@ from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import queues
 from flowctl.services.waiting import ConditionState
-from flowctl.text.formatting import plural
 
 _MANY_CALLS = 1000
 _PAUSE_PER_CALL = 50e-6

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
+from flowctl.base.text.formatting import plural
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.placement import Fleet
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
@@ -18,7 +19,6 @@ from flowctl.state.backends.connections import (
     TOO_MANY_REMEDY,
     of_daemons,
 )
-from flowctl.text.formatting import plural
 
 AT_BROKER = 3
 """Connections of a process to RabbitMQ: for publishing, consuming and administration."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import timedelta
 
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.fleet import Agent, Deployment
 from flowctl.model.states import Desired, WorkerStatus
@@ -21,7 +22,6 @@ from flowctl.planning.moving.movable import has_state_on_host, networks_with_fil
 from flowctl.services.cluster import fleet, running_calls
 from flowctl.services.control import Control
 from flowctl.services.waiting import GRACE, ConditionState
-from flowctl.text.formatting import first_of, plural
 
 _CLOCK_ERROR = timedelta(seconds=5)
 """By so much the time of an event may be earlier than that of the request that caused it."""

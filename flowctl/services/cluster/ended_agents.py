@@ -7,12 +7,12 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from flowctl.config.paths import Paths
+from flowctl.base.config.paths import Paths
+from flowctl.base.daemons.workers import agent_folder, agent_lock, is_locked
+from flowctl.base.system.processes import arguments
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.states import AgentStatus, DeploymentStatus
-from flowctl.process.workers import agent_folder, agent_lock, is_locked
 from flowctl.services.control import Control
-from flowctl.system.processes import arguments
 
 _NOTICED = (AgentStatus.SUSPECT, AgentStatus.LOST, AgentStatus.STOPPED)
 

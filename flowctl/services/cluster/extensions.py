@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from flowctl.base.system import entry_points
 from flowctl.errors import Problem, RecipeError
 from flowctl.extensions.kinds import Kind
 from flowctl.model.cluster.findings import Finding
@@ -13,7 +14,6 @@ from flowctl.model.networks.naming import nearest
 from flowctl.planning import extension_findings
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
-from flowctl.system import entry_points
 
 
 def check_names(

@@ -7,13 +7,13 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from flowctl.base.daemons.systemd import START_AGENT
 from flowctl.errors import NotFound, Refused
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Node, Scheduler, Worker
 from flowctl.model.cluster.hosts import Host
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import GONE, Desired
-from flowctl.process.systemd import START_AGENT
 from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, split

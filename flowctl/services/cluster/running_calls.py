@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.fleet import Worker
@@ -12,7 +13,6 @@ from flowctl.model.networks.flow import Processor
 from flowctl.model.states import ALIVE, CallStatus, WorkerStatus
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
-from flowctl.text.formatting import first_of, plural
 
 T = TypeVar("T")
 ENDING = frozenset({"stop", "restart"})

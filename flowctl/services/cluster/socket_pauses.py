@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 
+from flowctl.base.text.formatting import first_of
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Difference, Entry
 from flowctl.model.networks.flow import Socket
@@ -12,7 +13,6 @@ from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.services import change_log, waiting
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.text.formatting import first_of
 
 KIND = "pause"
 """The kind of the differences in the change log."""

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
-from flowctl.system import procfs
+from flowctl.base.system import procfs
 
 
 def usable_cores(proc: Path = procfs.SELF) -> int:

@@ -18,20 +18,20 @@ from typing import Any
 
 import msgspec
 
-from flowctl import decoding
-from flowctl.clock import Clock
-from flowctl.config import passwords
-from flowctl.config.paths import Paths
-from flowctl.config.settings import LINE, Settings
+from flowctl.base import decoding
+from flowctl.base.clock import Clock
+from flowctl.base.config import passwords
+from flowctl.base.config.paths import Paths
+from flowctl.base.config.settings import LINE, Settings
+from flowctl.base.daemons.workers import agent_folder, agent_heartbeat, stop_marker
+from flowctl.base.system import procfs
+from flowctl.base.system.files import write_atomically
 from flowctl.errors import Conflict, Refused, TimedOut
 from flowctl.model.states import ALIVE, Desired
-from flowctl.process.workers import agent_folder, agent_heartbeat, stop_marker
 from flowctl.services import waiting
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.services.daemons.host_limits import usable_cores
-from flowctl.system import procfs
-from flowctl.system.files import write_atomically
 
 MIN_SLOTS = 32
 GRACE = 45.0

@@ -10,9 +10,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from urllib.parse import unquote
 
-from flowctl.clock import Clock
-from flowctl.config.paths import Paths
-from flowctl.process.workers import CUT_SIGNAL, agent_lock, is_locked, running_workers
+from flowctl.base.clock import Clock
+from flowctl.base.config.paths import Paths
+from flowctl.base.daemons.workers import CUT_SIGNAL, agent_lock, is_locked, running_workers
 from flowctl.services.daemons import local_daemons
 from flowctl.services.daemons.local_daemons import Member
 

@@ -12,11 +12,11 @@ from pathlib import Path
 
 import msgspec
 
-from flowctl import decoding
-from flowctl.config.settings import Settings
+from flowctl.base import decoding
+from flowctl.base.config.settings import Settings
+from flowctl.base.system.files import write_atomically
 from flowctl.errors import Conflict, Misconfigured
 from flowctl.recipe.editing.draft import Draft
-from flowctl.system.files import write_atomically
 
 _ENDING = ".json"
 _LOGIN = re.compile(r"(?<=://)[^/\s@]*@")

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections import Counter
 from contextlib import suppress
 
-from flowctl.config.paths import expand
+from flowctl.base.config.paths import expand
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import Conflict, InvalidInput, Misconfigured
 from flowctl.model.networks.flow import NetworkSpec, Source, SourceKind
 from flowctl.recipe.changes.change_text import describe_change
@@ -24,7 +25,6 @@ from flowctl.services.editing.draft_store import DraftStore
 from flowctl.services.networks import applying, network_edits, recipes
 from flowctl.services.networks.network_edits import Edit
 from flowctl.services.networks.recipes import Plan, Recipe
-from flowctl.text.formatting import first_of
 
 
 def edit(draft: Draft, words: str, change: Edit) -> Draft:

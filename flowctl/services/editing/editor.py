@@ -10,8 +10,8 @@ import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 
+from flowctl.base.text import texts
 from flowctl.errors import InvalidInput, Refused
-from flowctl.text import texts
 
 
 def editor_command(environ: Mapping[str, str] | None = None) -> str:

@@ -15,6 +15,7 @@ from typing import Any
 from msgspec.structs import fields, replace
 
 from flowctl import recipe as recipe_package
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import Conflict, InvalidInput, NotFound, Refused
 from flowctl.model.addresses import (
     SocketName,
@@ -34,7 +35,6 @@ from flowctl.services.control import Control
 from flowctl.services.networks import network_edits, recipes
 from flowctl.services.networks.network_edits import Edit
 from flowctl.services.networks.recipes import Plan
-from flowctl.text.formatting import first_of
 
 _FOLDER = Path(recipe_package.__file__).parent / "library"
 _SELECTION = re.compile(r"\b(plugs|routes)\[")

@@ -1,5 +1,5 @@
 """Runs of a recipe on this machine, from start to end."""
 
-from flowctl.lazy_modules import load_on_first_use
+from flowctl.base.lazy_modules import load_on_first_use
 
 load_on_first_use(__name__)

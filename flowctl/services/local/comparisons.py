@@ -19,7 +19,7 @@ from threading import Event
 
 from msgspec.structs import replace
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import FlowError, InvalidInput, NotFound, Refused
 from flowctl.model.addresses import address_of, address_prefix, socket_name
 from flowctl.model.calls.calls import Call

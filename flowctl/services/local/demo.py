@@ -15,7 +15,8 @@ from importlib.resources import files
 from pathlib import Path
 from typing import NamedTuple
 
-from flowctl.config.settings import Settings
+from flowctl.base.config.settings import Settings
+from flowctl.base.system.polling import poll
 from flowctl.errors import FlowError
 from flowctl.model.addresses import dead_queue, socket_queue
 from flowctl.model.calls.call_queries import CallFilter
@@ -29,7 +30,6 @@ from flowctl.services.local import dev, run_recipe
 from flowctl.services.local.fresh_recipes import RecipeReader
 from flowctl.services.networks import sockets
 from flowctl.services.queues import queues
-from flowctl.system.polling import poll
 
 NETWORK = "shop"
 SLOTS = 16

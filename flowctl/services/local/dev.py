@@ -12,9 +12,11 @@ from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
-from flowctl.config import dev_instances
-from flowctl.config.contexts import Context
-from flowctl.config.settings import Settings, load
+from flowctl.base.config import dev_instances
+from flowctl.base.config.contexts import Context
+from flowctl.base.config.settings import Settings, load
+from flowctl.base.system.polling import poll
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import FlowError, Misconfigured
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
@@ -35,8 +37,6 @@ from flowctl.services.networks import applying, embedded_recipes, recipes
 from flowctl.services.networks.python_flows import project_around
 from flowctl.services.networks.recipes import Recipe
 from flowctl.services.sources.project_files import file_statuses
-from flowctl.system.polling import poll
-from flowctl.text.formatting import first_of
 
 _PAUSE, _LONGEST_PAUSE = 0.1, 0.5
 """Seconds between two looks at the files; large projects get the longer one."""

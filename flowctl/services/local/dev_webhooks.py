@@ -10,11 +10,11 @@ import sys
 from contextlib import suppress
 from functools import partial
 
+from flowctl.base.daemons.hardening import end_with_parent
+from flowctl.base.system.polling import poll
 from flowctl.errors import Misconfigured
-from flowctl.process.hardening import end_with_parent
 from flowctl.services.control import Control
 from flowctl.services.networks import webhook_addresses
-from flowctl.system.polling import poll
 
 _START_TIMEOUT = 60.0
 _SERVING = re.compile(r"^serving (http://\S+:(\d+))$", re.MULTILINE)

@@ -25,6 +25,7 @@ from typing import IO
 
 from msgspec.structs import replace
 
+from flowctl.base.system.polling import poll
 from flowctl.errors import FlowError, Refused, TimedOut
 from flowctl.model.addresses import address_of, socket_name
 from flowctl.model.calls.messages import Message, Outgoing, Payload, SendOptions
@@ -40,7 +41,6 @@ from flowctl.services.local import run_recipe
 from flowctl.services.local.run_recipe import RunResults
 from flowctl.services.networks import recipes, sockets
 from flowctl.services.queues import backlog
-from flowctl.system.polling import poll
 
 _STDERR = 2
 _POLL = 0.1

@@ -13,6 +13,7 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import duration
 from flowctl.errors import Misconfigured, NotFound, TooLarge
 from flowctl.model.addresses import SocketName, processor_of, socket_name
 from flowctl.model.calls.call_queries import CallFilter
@@ -29,7 +30,6 @@ from flowctl.services.networks import renamed_queues
 from flowctl.services.records import call_pages
 from flowctl.services.values import transfers
 from flowctl.services.values.stores import current_store
-from flowctl.text.formatting import duration
 
 _PAGE = 50
 _MOST_STREAMED = 10_000

@@ -13,8 +13,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from pprint import pformat
 
-from flowctl import decoding
-from flowctl.config.paths import expand
+from flowctl.base import decoding
+from flowctl.base.config.paths import expand
+from flowctl.base.text.environments import original_of
+from flowctl.base.text.formatting import one_line, printable
 from flowctl.errors import InvalidInput, Refused
 from flowctl.model.addresses import address_of
 from flowctl.model.calls.causes import Explanation
@@ -25,8 +27,6 @@ from flowctl.services.calls import replays
 from flowctl.services.control import Control
 from flowctl.services.networks import recipes, renamed_queues
 from flowctl.services.values.payloads import self_contained
-from flowctl.text.environments import original_of
-from flowctl.text.formatting import one_line, printable
 
 MOST_BYTES = 4 << 20
 """Of an input in a test, with its large values."""

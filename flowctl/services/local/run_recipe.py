@@ -21,8 +21,11 @@ from pathlib import Path
 
 from msgspec import Struct, structs
 
-from flowctl.config.contexts import DEFAULT
-from flowctl.config.settings import Settings, load
+from flowctl.base.config.contexts import DEFAULT
+from flowctl.base.config.settings import Settings, load
+from flowctl.base.system.files import open_atomically
+from flowctl.base.system.processes import kill_tree
+from flowctl.base.text import texts
 from flowctl.errors import InvalidInput, TimedOut
 from flowctl.model.addresses import address_of, socket_name, socket_of
 from flowctl.model.calls.call_queries import CallFilter, RunCount
@@ -46,9 +49,6 @@ from flowctl.services.local import started_runs
 from flowctl.services.networks import recipes, sockets
 from flowctl.services.queues import backlog, queues, stored_calls
 from flowctl.services.sources.planned_code import Origin
-from flowctl.system.files import open_atomically
-from flowctl.system.processes import kill_tree
-from flowctl.text import texts
 
 NULL = Payload(body=b"null")
 _MOVED = frozenset(

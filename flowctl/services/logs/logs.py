@@ -20,18 +20,18 @@ from urllib.parse import unquote
 from msgspec import Struct
 from msgspec.structs import replace
 
+from flowctl.base.regex import lazy_compile
+from flowctl.base.system.polling import poll
+from flowctl.base.text.approval_links import hide_links
+from flowctl.base.text.environments import covers
+from flowctl.base.text.formatting import first_of
+from flowctl.base.text.terminal_text import final_text, without_sequences
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.networks.naming import nearest
 from flowctl.model.networks.short_names import shortest_names
-from flowctl.regex import lazy_compile
 from flowctl.services.control import Control
-from flowctl.system.polling import poll
-from flowctl.text.approval_links import hide_links
-from flowctl.text.environments import covers
-from flowctl.text.formatting import first_of
-from flowctl.text.terminal_text import final_text, without_sequences
 
 MOST_BYTES = 4_000_000
 """The number of bytes read from the end of each file."""

@@ -12,12 +12,12 @@ from pathlib import Path
 
 import msgspec
 
-from flowctl import decoding
-from flowctl.clock import boot_id
+from flowctl.base import decoding
+from flowctl.base.clock import boot_id
+from flowctl.base.daemons.workers import agent_folder, agent_lock
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.cluster.requests import Request, RequestKind
 from flowctl.model.states import AgentStatus
-from flowctl.process.workers import agent_folder, agent_lock
 from flowctl.services.control import Control
 from flowctl.services.daemon_requests import OpenRequest, respond
 from flowctl.services.logs import logs

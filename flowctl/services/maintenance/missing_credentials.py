@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import Denied, Misconfigured
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.services.access import secret_keys
 from flowctl.services.control import Control
-from flowctl.text.formatting import first_of, plural
 
 
 def warnings(control: Control) -> list[str]:

@@ -13,6 +13,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
+from flowctl.base.text.formatting import plural
 from flowctl.errors import BrokerUnavailable, Conflict, Refused
 from flowctl.model.addresses import (
     QueueName,
@@ -39,7 +40,6 @@ from flowctl.recipe.changes.diff import Change, Changes
 from flowctl.recipe.changes.renames import moves, renames
 from flowctl.services.control import Control
 from flowctl.services.queues import backlog, needed_steps, outdated_queues
-from flowctl.text.formatting import plural
 
 
 def count_left_behind(

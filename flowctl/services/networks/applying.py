@@ -13,7 +13,8 @@ from graphlib import CycleError, TopologicalSorter
 from msgspec import Struct
 from msgspec.structs import replace
 
-from flowctl.clock import within
+from flowctl.base.clock import within
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import Denied, Refused
 from flowctl.model.addresses import has_network, network_in
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
@@ -40,7 +41,6 @@ from flowctl.services.networks import (
 from flowctl.services.networks.recipes import Plan, Recipe
 from flowctl.services.sources.env_files import SHELL
 from flowctl.services.sources.planned_code import Origin
-from flowctl.text.formatting import first_of, plural
 
 
 class Applied(Struct, frozen=True, kw_only=True):

@@ -13,6 +13,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import Refused, TimedOut
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.rollouts import SCHEDULER, PlannedRollout, Rollout, RolloutState
@@ -27,7 +28,6 @@ from flowctl.services.cluster.health import first_line
 from flowctl.services.control import Control
 from flowctl.services.networks import edited_files
 from flowctl.services.networks.recipes import Plan
-from flowctl.text.formatting import first_of
 
 START_SECONDS = 10.0
 """How long `apply` waits for a canary to get its first runs."""

@@ -14,7 +14,8 @@ from functools import cache
 
 import msgspec
 
-from flowctl.clock import within
+from flowctl.base.clock import within
+from flowctl.base.text.formatting import first_of, one_line, plural, printable
 from flowctl.errors import Denied, StateDenied, Unavailable
 from flowctl.model.addresses import QueueName, SocketName, named_queue, queue_of, socket_of
 from flowctl.model.calls.canvas import Canvas, Step
@@ -31,7 +32,6 @@ from flowctl.services.control import Control
 from flowctl.services.networks import waiting_values
 from flowctl.services.networks.waiting_values import Indexes
 from flowctl.services.queues import backlog, needed_steps, stored_calls
-from flowctl.text.formatting import first_of, one_line, plural, printable
 
 MOST_RUNS = 5_000
 """The compositions, and the calls at approvals, that a plan reads."""

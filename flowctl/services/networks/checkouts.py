@@ -17,7 +17,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from flowctl.config.paths import find_paths
+from flowctl.base.config.paths import find_paths
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.commit import SHORT_ID, Checkout
 from flowctl.model.networks.flow import NetworkSpec, SourceKind

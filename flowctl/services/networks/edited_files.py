@@ -13,6 +13,7 @@ from contextlib import suppress
 
 from msgspec import Struct
 
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import Denied
 from flowctl.model.cluster.fleet import WrittenCopy
 from flowctl.model.cluster.requests import CodeQuery, RequestKind
@@ -22,7 +23,6 @@ from flowctl.planning import written_copies
 from flowctl.recipe.changes.diff import Changes
 from flowctl.services.control import Control
 from flowctl.services.daemon_requests import OpenRequest, from_agents
-from flowctl.text.formatting import first_of
 
 ANSWER_TIMEOUT = 5.0
 """Seconds to wait for the answers of agents."""

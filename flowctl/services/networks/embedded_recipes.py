@@ -11,6 +11,7 @@ from pathlib import Path
 
 from msgspec import structs
 
+from flowctl.base.text.environments import in_environment
 from flowctl.errors import NotFound, RecipeError, SchemaMismatch, StateUnavailable
 from flowctl.model.local_run import SocketInputs
 from flowctl.model.networks.flow import NetworkSpec
@@ -27,7 +28,6 @@ from flowctl.services.control import Control
 from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import Recipe
 from flowctl.services.sources.project_code import stored_blobs
-from flowctl.text.environments import in_environment
 
 Opening = Callable[[], AbstractContextManager[Control]]
 """Opens the cluster whose networks can be used."""

@@ -6,6 +6,9 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
+from flowctl.base.text import environments
+from flowctl.base.text.environments import environment_of, title_of
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.releases import is_older
@@ -15,9 +18,6 @@ from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.load import environment_copies
 from flowctl.services.control import Control
 from flowctl.services.networks import unfinished_removals
-from flowctl.text import environments
-from flowctl.text.environments import environment_of, title_of
-from flowctl.text.formatting import first_of
 
 _LONGEST_NAME = 63
 _FIRST_RELEASE = "0.8.0"

@@ -5,6 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
+from flowctl.base.system.polling import poll
+from flowctl.base.text import environments
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import Conflict, InvalidInput, NotFound, Refused, TimedOut
 from flowctl.model.addresses import network_of
 from flowctl.model.cluster.access import Right
@@ -12,9 +15,6 @@ from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.networks import networks, unfinished_removals
 from flowctl.services.queues import backlog, orphaned_queues, queues
-from flowctl.system.polling import poll
-from flowctl.text import environments
-from flowctl.text.formatting import first_of
 
 _WORKER_TIMEOUT = 120.0
 """Seconds to wait for the workers of the deleted copies, which finish their running calls."""

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import plural
 from flowctl.errors import Refused
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Entry
@@ -15,7 +16,6 @@ from flowctl.model.states import Desired, may_request
 from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.sources.latest_commits import restart_with_latest
-from flowctl.text.formatting import plural
 
 _DESIRED = {
     "start": Desired.RUNNING,

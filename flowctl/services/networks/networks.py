@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from flowctl.base.text.formatting import plural
 from flowctl.errors import BrokerUnavailable, NotFound, Refused
 from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.access import Right
@@ -13,7 +14,6 @@ from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.object_names import missing_network
 from flowctl.services.queues import backlog, orphaned_queues, queues, stored_calls
-from flowctl.text.formatting import plural
 
 
 def list_networks(control: Control) -> list[Network]:

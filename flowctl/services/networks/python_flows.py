@@ -25,6 +25,7 @@ from flowctl.authoring.apps import home_of, place_of_app, recipe_of_app
 from flowctl.authoring.parameters import parameters_of
 from flowctl.authoring.positions import with_position
 from flowctl.authoring.type_checks import type_warnings
+from flowctl.base.text.environments import original_of
 from flowctl.errors import InvalidInput, RecipeError
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.naming import nearest
@@ -39,7 +40,6 @@ from flowctl.services.daemons.host_limits import usable_cores
 from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import FindApplied, Recipe
 from flowctl.services.sources.workspaces import upload_workspace
-from flowctl.text.environments import original_of
 
 if TYPE_CHECKING:
     from flowctl.services.sources.applications import Discovery

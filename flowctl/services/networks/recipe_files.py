@@ -9,7 +9,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from stat import S_IMODE
 
-from flowctl.config.paths import expand
+from flowctl.base.config.paths import expand
+from flowctl.base.system.files import open_atomically
+from flowctl.base.text import texts
 from flowctl.errors import Conflict, InvalidInput, NotText, Refused
 from flowctl.model.networks.flow import Network
 from flowctl.portable.formats import charsets
@@ -18,8 +20,6 @@ from flowctl.recipe.editing.draft import Draft
 from flowctl.recipe.editing.rewrite import rewrite_recipe
 from flowctl.services.daemons.host_limits import usable_cores
 from flowctl.services.networks import recipes
-from flowctl.system.files import open_atomically
-from flowctl.text import texts
 
 DIFFS = (".diff", ".patch")
 """The endings of files that get a diff instead of a recipe."""

@@ -18,7 +18,10 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.system import ssh_calls
+from flowctl.base.text import texts
+from flowctl.base.text.environments import environment_of, in_environment
 from flowctl.errors import (
     Conflict,
     InvalidInput,
@@ -66,9 +69,6 @@ from flowctl.services.sources import env_files
 from flowctl.services.sources.env_files import EnvFiles
 from flowctl.services.sources.planned_code import Origin, PlannedCode
 from flowctl.services.sources.project_code import ProjectCode
-from flowctl.system import ssh_calls
-from flowctl.text import texts
-from flowctl.text.environments import environment_of, in_environment
 
 if TYPE_CHECKING:
     from flowctl.recipe.load.applications import Discover

@@ -11,9 +11,10 @@ from __future__ import annotations
 from collections.abc import Container, Mapping, Sequence
 from datetime import datetime, timedelta
 
+from flowctl.base.failpoints import reach
+from flowctl.base.text.formatting import first_of
 from flowctl.broker.base import Depth, QueueSpec
 from flowctl.errors import PublishFailed, Unavailable
-from flowctl.failpoints import reach
 from flowctl.model.addresses import (
     QueueName,
     SocketName,
@@ -38,7 +39,6 @@ from flowctl.recipe.changes.renames import moves
 from flowctl.services.control import Control
 from flowctl.services.object_names import words
 from flowctl.services.queues import backlog, queues
-from flowctl.text.formatting import first_of
 
 GRACE_PERIOD = timedelta(minutes=10)
 """After this time nothing in an old queue is unacknowledged.

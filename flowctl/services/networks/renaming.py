@@ -193,7 +193,7 @@ def _for_network(control: Control, old: str, new: str) -> list[Secret]:
     secrets = control.store.secrets.list_secrets(old)
     if not secrets:
         return []
-    from flowctl.config import encryption  # loads slowly, and most networks have no secrets
+    from flowctl.base.config import encryption  # loads slowly, and most networks have no secrets
     from flowctl.services.access.secret_keys import PrivateKeys
 
     keys = PrivateKeys(control.settings.secret_keys)

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Sequence
 
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import duration, first_of
 from flowctl.errors import InvalidInput, NotFound, Refused, Undecided, Withdrawn
 from flowctl.model.addresses import Address, split_address
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
@@ -25,7 +26,6 @@ from flowctl.services.control import Control
 from flowctl.services.networks import canaries
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.object_names import refuse_unknown, scope
-from flowctl.text.formatting import duration, first_of
 
 _LISTED = 200
 _LATE = 60.0

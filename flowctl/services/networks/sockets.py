@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from flowctl.base.text.environments import environment_of, original_of, originals_first
 from flowctl.errors import Denied, InvalidInput, NotFound
 from flowctl.model.addresses import (
     QueueName,
@@ -30,7 +31,6 @@ from flowctl.model.networks.naming import nearest
 from flowctl.services import change_log, task_lookup
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, split
-from flowctl.text.environments import environment_of, original_of, originals_first
 
 if TYPE_CHECKING:
     from flowctl.model.calls.call_queries import CallFilter

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from flowctl.base.system import ssh_calls
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.addresses import address_of
 from flowctl.model.networks.flow import Task
@@ -12,7 +13,6 @@ from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.networks.recipes import module_text, source_text
-from flowctl.system import ssh_calls
 
 
 def list_functions(control: Control, place: str) -> list[Function]:

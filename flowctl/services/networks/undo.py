@@ -15,7 +15,9 @@ from itertools import chain, islice
 from msgspec import Struct, to_builtins
 from msgspec.structs import replace
 
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.text.environments import environment_of
+from flowctl.base.text.formatting import plural
 from flowctl.errors import Conflict, NotFound, Refused
 from flowctl.model.addresses import is_trash
 from flowctl.model.cluster.access import Right
@@ -41,8 +43,6 @@ from flowctl.services.control import Control
 from flowctl.services.networks import affected, recipes, renamed_queues, renaming
 from flowctl.services.networks.networks import refuse_while_waiting
 from flowctl.services.queues import backlog, needed_steps, queues, trash
-from flowctl.text.environments import environment_of
-from flowctl.text.formatting import plural
 
 _RECENT = 500
 _OPERATED = frozenset({"requested", "gate", "pause", "serving", "lock"})

@@ -6,10 +6,10 @@ which it erases last.
 
 from __future__ import annotations
 
+from flowctl.base.text.environments import environment_of
 from flowctl.errors import Denied
 from flowctl.model.cluster.journal import Entry
 from flowctl.services.control import Control
-from flowctl.text.environments import environment_of
 
 COMMENT = "deleted with its environment"
 """The comment of such a deletion."""

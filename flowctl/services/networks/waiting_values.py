@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.model.addresses import SocketName
 from flowctl.model.calls.canvas import (
     BOUND,

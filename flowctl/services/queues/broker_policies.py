@@ -7,10 +7,10 @@ from urllib.parse import urlsplit
 
 from msgspec import Struct
 
-from flowctl.config.addresses import nodes_of
+from flowctl.base.config.addresses import nodes_of
+from flowctl.base.text.formatting import plural
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
-from flowctl.text.formatting import plural
 
 REMEDY = (
     "exclude the queues of flowctl from the policy: "

@@ -6,12 +6,12 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from itertools import chain
 
+from flowctl.base.text.formatting import plural
 from flowctl.errors import NotFound, Refused
 from flowctl.model.addresses import NO_QUEUE, QueueName, is_dead, network_of
 from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
 from flowctl.model.calls.messages import Message
 from flowctl.services.control import Control
-from flowctl.text.formatting import plural
 
 
 def letters_to_send(

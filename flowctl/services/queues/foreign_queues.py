@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from contextlib import suppress
 
+from flowctl.base.clock import within
 from flowctl.broker.base import QueueSpec
-from flowctl.clock import within
 from flowctl.errors import BrokerUnavailable
 from flowctl.model.addresses import QueueName, SocketName, dead_queue, queue_of
 from flowctl.model.networks.flow import PlugSpec, SocketSpec

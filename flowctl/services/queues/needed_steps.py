@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Sequence, Set
 from contextlib import suppress
 from functools import cache
 
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import Refused, StateDenied
 from flowctl.model.addresses import QueueName, socket_of
 from flowctl.model.calls.call_events import BY_USER
@@ -15,7 +16,6 @@ from flowctl.model.calls.canvas import Canvas, Step, nodes
 from flowctl.model.calls.messages import REJECTED
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
-from flowctl.text.formatting import first_of, plural
 
 
 def runs_by_queue(control: Control, queues: Sequence[QueueName]) -> dict[QueueName, list[str]]:

@@ -12,6 +12,10 @@ from functools import partial
 
 from msgspec import structs
 
+from flowctl.base.system.backoff import Backoff
+from flowctl.base.system.polling import poll
+from flowctl.base.text.environments import in_environment, originals_first
+from flowctl.base.text.formatting import plural
 from flowctl.broker.base import Depth, QueueSpec
 from flowctl.errors import (
     BrokerUnavailable,
@@ -53,10 +57,6 @@ from flowctl.services.queues.bulk_move import LogLine, ignore_progress, move_all
 from flowctl.services.queues.cancelled_runs import letters_to_send
 from flowctl.services.queues.letter_origins import origin_finder
 from flowctl.services.queues.orphaned_queues import LEFT
-from flowctl.system.backoff import Backoff
-from flowctl.system.polling import poll
-from flowctl.text.environments import in_environment, originals_first
-from flowctl.text.formatting import plural
 
 MOST_KNOWN = 2_000
 """The maximum number of message IDs that a move records to be undoable."""

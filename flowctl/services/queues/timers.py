@@ -15,8 +15,8 @@ from math import inf
 
 from msgspec import structs
 
+from flowctl.base.failpoints import reach
 from flowctl.errors import FULL, BrokerUnavailable, PublishFailed
-from flowctl.failpoints import reach
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.cancellation_keys import Recipient, for_network
 from flowctl.model.calls.messages import Timer

@@ -12,9 +12,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 
+from flowctl.base.failpoints import reach
+from flowctl.base.text.formatting import plural
 from flowctl.broker.base import Depth, QueueSpec
 from flowctl.errors import BrokerUnavailable, Conflict, NotFound
-from flowctl.failpoints import reach
 from flowctl.model.addresses import QueueName, network_of, queue_prefix, trash_queue
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Entry, Shift, Trash
@@ -25,7 +26,6 @@ from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog, unrun_calls
 from flowctl.services.queues.bulk_move import LogLine, ignore_progress, move_all
-from flowctl.text.formatting import plural
 
 
 def throw(

@@ -20,9 +20,9 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from flowctl.base.failpoints import reach
 from flowctl.broker.replies import reply_message
 from flowctl.errors import BrokerUnavailable, PublishFailed, Refused, StateDenied
-from flowctl.failpoints import reach
 from flowctl.model.addresses import (
     QueueName,
     SocketName,

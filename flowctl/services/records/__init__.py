@@ -1,5 +1,5 @@
 """Recorded calls: their pages, their retention, and the history of their changes."""
 
-from flowctl.lazy_modules import load_on_first_use
+from flowctl.base.lazy_modules import load_on_first_use
 
 load_on_first_use(__name__)

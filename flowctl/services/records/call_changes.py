@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+from flowctl.base.text.formatting import plural
 from flowctl.model.addresses import QueueName, processor_of, queue_prefix
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
@@ -11,7 +12,6 @@ from flowctl.model.cluster.access import Right
 from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
-from flowctl.text.formatting import plural
 
 MOST_NAMED = 20
 """Calls that an entry of the history names."""

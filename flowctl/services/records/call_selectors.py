@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import printable
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.addresses import has_network
 from flowctl.model.calls.call_queries import CallFilter
@@ -17,7 +18,6 @@ from flowctl.model.networks.flow import Processor
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, words
 from flowctl.services.records import call_pages, tags
-from flowctl.text.formatting import printable
 
 if TYPE_CHECKING:
     from flowctl.services.networks.versions import VersionAddress

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import Refused, StateDenied
 from flowctl.model.addresses import (
     QueueName,
@@ -26,7 +27,6 @@ from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
 from flowctl.services.control import Control
 from flowctl.services.records import send_warnings
-from flowctl.text.formatting import first_of
 
 _MAY_CATCH = ("catch", COMPOSITION)
 """The names of the patterns that may have a handler which has not run."""

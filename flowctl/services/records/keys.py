@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
-from flowctl.clock import within
+from flowctl.base.clock import within
 from flowctl.errors import StateDenied, StateUnavailable
 from flowctl.model.calls.cancellation_keys import ANYWHERE, Recipient
 from flowctl.model.calls.messages import SendOptions

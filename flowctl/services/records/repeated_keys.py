@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Collection
 from contextlib import suppress
 
-from flowctl.clock import within
+from flowctl.base.clock import within
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import FlowError
 from flowctl.model.calls.keyed_inputs import Fingerprints, other_arguments
 from flowctl.model.cluster.access import Role
@@ -18,7 +19,6 @@ from flowctl.portable.formats.fingerprints import Fingerprint, fingerprint
 from flowctl.services.control import Control
 from flowctl.services.records import keys, send_warnings
 from flowctl.services.values import transfers
-from flowctl.text.formatting import first_of
 
 MOST_COMPARED = 16 << 20
 """Bytes of a large value up to which its content is compared."""

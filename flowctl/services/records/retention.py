@@ -10,6 +10,8 @@ from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from itertools import takewhile
 
+from flowctl.base.system.polling import poll
+from flowctl.base.text.formatting import duration
 from flowctl.errors import BrokerUnavailable, Denied, InvalidInput
 from flowctl.model.addresses import SocketName, dead_queue, queue_of, socket_queue
 from flowctl.model.calls.call_queries import CallFilter
@@ -32,8 +34,6 @@ from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import backlog, orphaned_queues, trash
 from flowctl.services.records import call_changes
 from flowctl.services.values import collection
-from flowctl.system.polling import poll
-from flowctl.text.formatting import duration
 
 _PAUSE = 0.01
 """Seconds between transactions, in which other threads get the connection that they share."""

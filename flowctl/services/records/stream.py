@@ -11,13 +11,13 @@ from datetime import datetime
 
 from msgspec import Struct
 
+from flowctl.base.system.polling import poll
 from flowctl.errors import NotFound
 from flowctl.model.calls.call_events import Mark
 from flowctl.model.cluster.event_documents import CHANNELS, EventDocument, documents, is_on
 from flowctl.model.networks.naming import nearest
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, unknown_network_error
-from flowctl.system.polling import poll
 
 _PAUSE = 0.25
 _PAGE = 500

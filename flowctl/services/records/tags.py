@@ -12,7 +12,7 @@ from datetime import timedelta
 
 from msgspec import structs
 
-from flowctl.clock import within
+from flowctl.base.clock import within
 from flowctl.errors import BrokerDenied, Denied, FlowError, PublishFailed, Unavailable
 from flowctl.model.addresses import network_of, split_queue
 from flowctl.model.calls.messages import Message

@@ -13,7 +13,8 @@ from functools import cache, partial
 
 from msgspec import structs
 
-from flowctl.clock import within
+from flowctl.base.clock import within
+from flowctl.base.text.formatting import clock_time
 from flowctl.errors import Denied, NotFound, StateDenied, Unavailable
 from flowctl.model.addresses import (
     QueueName,
@@ -47,7 +48,6 @@ from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import backlog, stored_calls
 from flowctl.services.records import tags
 from flowctl.services.waits import waits
-from flowctl.text.formatting import clock_time
 
 ROWS = 20
 _UNTRACKED = "its processor does not record all calls (`track`)"

@@ -13,8 +13,9 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 
+from flowctl.base.clock import within
+from flowctl.base.text.formatting import plural
 from flowctl.broker.base import Envelope
-from flowctl.clock import within
 from flowctl.errors import Denied, NotFound, Unavailable
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
@@ -27,7 +28,6 @@ from flowctl.services.control import Control
 from flowctl.services.queues import backlog
 from flowctl.services.runs import found_runs
 from flowctl.services.runs.unstarted_runs import UnstartedRun
-from flowctl.text.formatting import plural
 
 _BROKER_TIMEOUT = 2.0
 _TAGS_PER_MESSAGE = 20

@@ -11,6 +11,7 @@ from contextlib import suppress
 from itertools import islice
 from typing import NamedTuple
 
+from flowctl.base.text.approval_links import hide_links_in_body
 from flowctl.errors import Denied, StateDenied
 from flowctl.model.addresses import (
     QueueName,
@@ -31,7 +32,6 @@ from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import at, pointer_of
 from flowctl.services.control import Control
 from flowctl.services.networks import task_names
-from flowctl.text.approval_links import hide_links_in_body
 
 _MOST_PLACED = 10_000
 """The steps of a canvas whose IDs are derived; a queued one among the others has no position."""

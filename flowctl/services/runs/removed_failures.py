@@ -12,6 +12,7 @@ from collections import Counter, defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
 
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import BrokerUnavailable, Denied, Refused, TimedOut
 from flowctl.model.addresses import QueueName, dead_queue, queue_of
 from flowctl.model.calls.call_queries import CallFilter
@@ -27,7 +28,6 @@ from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import backlog, unrun_calls
 from flowctl.services.records import call_changes, call_descent
-from flowctl.text.formatting import first_of, plural
 
 _Letters = dict[QueueName, list[tuple[Call, Message]]]
 """Failed calls with their dead letters, by the queue of their socket."""

@@ -15,7 +15,8 @@ from itertools import chain, islice
 from msgspec import Raw
 from msgspec.structs import replace
 
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import Denied, InvalidInput, Refused
 from flowctl.model.addresses import (
     address_of,
@@ -51,7 +52,6 @@ from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
 from flowctl.services.queues import queues
 from flowctl.services.records import call_changes, call_descent, call_pages, call_selectors
-from flowctl.text.formatting import first_of, plural
 
 MOST_CALLS = 100_000
 """Calls that one plan may select."""

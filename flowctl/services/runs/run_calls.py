@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import chain
 
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import Denied, FlowError, NotFound, Refused
 from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.call_queries import CallFilter
@@ -14,7 +15,6 @@ from flowctl.model.ids import CallId
 from flowctl.services.calls import approvals, replays, run_states
 from flowctl.services.control import Control
 from flowctl.services.records import call_descent, call_selectors
-from flowctl.text.formatting import first_of, plural
 
 _MOST = 100_000
 

@@ -12,7 +12,8 @@ from contextlib import suppress
 
 from msgspec import Struct
 
-from flowctl.clock import within
+from flowctl.base.clock import within
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import Denied, InvalidInput, NotFound, Refused, StateDenied, Unavailable
 from flowctl.model.calls.call_queries import CallFilter, Cancelled
 from flowctl.model.calls.calls import Call
@@ -27,7 +28,6 @@ from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog
 from flowctl.services.records import call_descent, call_selectors
 from flowctl.services.runs import removed_failures, run_cancellations, sibling_steps
-from flowctl.text.formatting import first_of, plural
 
 MOST_RUNS = 10_000
 """Runs that may match the selector of a cancellation."""

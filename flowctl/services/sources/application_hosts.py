@@ -6,14 +6,14 @@ import os
 import socket
 from dataclasses import dataclass
 
-from flowctl.clock import boot_id
+from flowctl.base.clock import boot_id
+from flowctl.base.daemons.workers import agent_folder, agent_lock
+from flowctl.base.system import procfs, ssh_calls
 from flowctl.errors import NotFound
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.states import SERVING, AgentStatus
-from flowctl.process.workers import agent_folder, agent_lock
 from flowctl.services.control import Control
-from flowctl.system import procfs, ssh_calls
 
 _ENDED = (AgentStatus.STOPPED, AgentStatus.LOST)
 

@@ -9,15 +9,15 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from flowctl.base.system import ssh_calls
+from flowctl.base.text.environments import environment_of, in_environment
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import Refused
 from flowctl.model.addresses import name_in_prefix, queue_prefix
 from flowctl.model.networks.flow import Source
 from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.services.control import Control
 from flowctl.services.sources.probes import Description
-from flowctl.system import ssh_calls
-from flowctl.text.environments import environment_of, in_environment
-from flowctl.text.formatting import first_of
 
 
 class NetworkChoice(NamedTuple):

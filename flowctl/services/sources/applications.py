@@ -19,6 +19,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from flowctl.base.text import texts
+from flowctl.base.text.formatting import first_of, printable
 from flowctl.errors import FlowError, InvalidInput, Refused
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source
 from flowctl.model.networks.secret import SHELL_SECRET
@@ -43,8 +45,6 @@ from flowctl.services.sources.probes import Description, HomeImport, Report, pro
 from flowctl.services.sources.project_files import file_statuses
 from flowctl.services.sources.trial_imports import Trial, try_upload
 from flowctl.services.sources.upload_warnings import upload_warnings
-from flowctl.text import texts
-from flowctl.text.formatting import first_of, printable
 
 MOST_BY_CORES = 8
 """The default concurrency on large machines, where one per core would take all of the slots."""

@@ -6,10 +6,10 @@ from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any
 
+from flowctl.base.text.formatting import first_of
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.portable.celery.names import BEAT_PROCESSOR, OTHER_TASKS, name_of
 from flowctl.services.sources.probes import Description
-from flowctl.text.formatting import first_of
 
 
 def task_warnings(description: Description, spec: NetworkSpec, *, is_new: bool) -> Iterator[str]:

@@ -8,12 +8,12 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from flowctl.base.text.dotenv_files import is_dotenv
+from flowctl.base.text.formatting import first_of, printable
 from flowctl.model.networks.flow import ProcessorSpec, Source
 from flowctl.services.sources.import_scan import lacking_modules
 from flowctl.services.sources.probes import Report
 from flowctl.services.sources.project_files import is_environment
-from flowctl.text.dotenv_files import is_dotenv
-from flowctl.text.formatting import first_of, printable
 
 _WRITTEN = re.compile(
     r"(?i)(?<![a-z])(?:media|uploads?|downloads?|out(?:put)?|exports?|cache|logs?|logging|te?mp"

@@ -19,14 +19,14 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from flowctl.base.system import ssh_calls
+from flowctl.base.text import texts
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import InvalidInput, Refused, TooLarge
 from flowctl.model.addresses import address_of
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.networks.secret import MAX_SIZE, MIN_LENGTH, EnvFile
 from flowctl.services.control import Control
-from flowctl.system import ssh_calls
-from flowctl.text import texts
-from flowctl.text.formatting import first_of
 
 SHELL = "variables of the shell"
 """What plans name instead of a file."""

@@ -6,8 +6,8 @@ from contextlib import suppress
 from copy import copy
 from datetime import UTC, datetime
 
-from flowctl.config import source_addresses
-from flowctl.config.settings import redact
+from flowctl.base.config import source_addresses
+from flowctl.base.config.settings import redact
 from flowctl.errors import Denied, InvalidInput
 from flowctl.model.networks.commit import Commit
 from flowctl.model.networks.source import Source, is_commit

@@ -16,9 +16,9 @@ from typing import NamedTuple
 
 from pathspec import GitIgnoreSpec
 
+from flowctl.base.text import texts
 from flowctl.errors import NotText
 from flowctl.services.sources.git_code import git_environment
-from flowctl.text import texts
 
 _TIMEOUT = 60.0
 _END = "\0"

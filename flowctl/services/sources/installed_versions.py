@@ -12,8 +12,8 @@ from importlib.metadata import distributions
 from packaging.requirements import InvalidRequirement, Requirement
 from packaging.specifiers import SpecifierSet
 
+from flowctl.base.text.formatting import first_of, printable
 from flowctl.recipe.dependencies.collected import Dependencies, name_in
-from flowctl.text.formatting import first_of, printable
 
 
 def installed_here() -> dict[str, str]:

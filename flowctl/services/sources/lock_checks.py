@@ -19,9 +19,9 @@ from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
 
+from flowctl.base.system.programs import find_uv
 from flowctl.recipe.dependencies import project_indexes, pyproject, unlocked
 from flowctl.recipe.dependencies.collected import Dependencies, Table, Tool, dig
-from flowctl.system.programs import find_uv
 
 _TIMEOUT = 15.0
 _UV_CHECK = ("lock", "--check", "--offline", "--no-cache", "--no-build", "--no-python-downloads")

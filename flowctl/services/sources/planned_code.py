@@ -19,6 +19,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import InvalidInput, Refused
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source, SourceKind
 from flowctl.model.networks.source import is_commit, remote_ref
@@ -28,7 +29,6 @@ from flowctl.recipe.syntax.imports import foreign_packages
 from flowctl.services.control import Control
 from flowctl.services.sources.git_code import Repository, remote_commits
 from flowctl.services.sources.project_code import ProjectCode, planned_python
-from flowctl.text.formatting import first_of
 
 _MOVING = re.compile(r"(?:^|[\s@])git\+(?!\S+@[0-9a-f]{7,40}\b)")
 """A requirement from git that names no commit."""

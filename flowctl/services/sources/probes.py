@@ -20,13 +20,13 @@ from typing import Any, NamedTuple
 
 from msgspec import Struct
 
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.text.formatting import printable
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.source import Source
 from flowctl.portable.celery.command_lines import lines_of
 from flowctl.portable.tasks.lasting_folder import FILES_VARIABLE
 from flowctl.recipe.load.beat_entries import BeatEntry
-from flowctl.text.formatting import printable
 
 _PROGRAM = Path(__file__).parents[3] / "agentd" / "runtime" / "executor.py"
 """It provides `flowctl.portable` as in an executor."""

@@ -22,6 +22,9 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from flowctl.base.system import ssh_calls
+from flowctl.base.text import texts
+from flowctl.base.text.formatting import first_of, printable
 from flowctl.errors import Denied, FlowError, InvalidInput, NotFound, NotText, Refused
 from flowctl.model.networks import snapshots
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source, SourceKind
@@ -32,9 +35,6 @@ from flowctl.recipe.load.tasks import module_files, text_of
 from flowctl.recipe.syntax.imports import foreign_packages
 from flowctl.services.control import Control
 from flowctl.services.sources import variable_scan
-from flowctl.system import ssh_calls
-from flowctl.text import texts
-from flowctl.text.formatting import first_of, printable
 
 if TYPE_CHECKING:
     from flowctl.recipe.dependencies.collected import Dependencies

@@ -12,13 +12,13 @@ from contextlib import suppress
 from heapq import nlargest
 from pathlib import Path
 
+from flowctl.base.system.files import write_project_file
+from flowctl.base.text import lfs_pointers
+from flowctl.base.text.formatting import first_of, size
 from flowctl.errors import InvalidInput, TooLarge
 from flowctl.model.networks import snapshots
 from flowctl.model.networks.snapshots import MAX_FILES, MAX_SIZE, FileKind, Upload
 from flowctl.services.sources.ignored_files import Ignored, rules_of, verdict
-from flowctl.system.files import write_project_file
-from flowctl.text import lfs_pointers
-from flowctl.text.formatting import first_of, size
 
 _NEVER = frozenset(
     {".git", ".hg", ".svn", "__pycache__", ".mypy_cache", ".pytest_cache", ".ruff_cache"}

@@ -11,8 +11,8 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 
+from flowctl.base.text.formatting import first_of
 from flowctl.model.networks.secret import MAX_SIZE
-from flowctl.text.formatting import first_of
 
 _OF_SESSION = re.compile(
     r"PATH|HOME|LANG(?:UAGE)?|TZ|TE?MP(?:DIR)?|USER(?:NAME)?|LOGNAME|SHELL"

@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from flowctl.text.formatting import first_of, printable
+from flowctl.base.text.formatting import first_of, printable
 
 _QUOTED = re.compile(rb"""["']([A-Za-z][A-Za-z0-9]*_(?=["'{])|[A-Z][A-Z0-9_]+(?=["'{]))""")
 _FIELD = re.compile(rb"^ +(\w+) *:", re.MULTILINE)

@@ -9,9 +9,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from flowctl.base.text import texts
 from flowctl.errors import FlowError
 from flowctl.recipe.syntax.requirements import relative_path
-from flowctl.text import texts
 
 
 def upload_workspace(processor: dict[str, Any], project: Path) -> None:

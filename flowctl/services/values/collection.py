@@ -14,6 +14,7 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import cache, partial
 
+from flowctl.base.system.polling import poll
 from flowctl.errors import BrokerUnavailable, FlowError
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.cluster.access import DAEMONS, Right
@@ -23,7 +24,6 @@ from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.values.stores import ValueStore, open_value_store
 from flowctl.services.values.transfers import RENEWAL, delete_expired
-from flowctl.system.polling import poll
 
 LEAST_AGE = 2.5 * RENEWAL
 """Seconds between the two searches that precede a deletion at least."""

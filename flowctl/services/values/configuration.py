@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
-from flowctl.config.paths import expand
+from flowctl.base.config.paths import expand
 from flowctl.errors import InvalidInput, Unavailable
 from flowctl.model.cluster.stored_values import (
     DATABASE,

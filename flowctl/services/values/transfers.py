@@ -9,13 +9,13 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from flowctl.base.failpoints import reach
+from flowctl.base.text.approval_links import hide_links_in_chunks
+from flowctl.base.text.formatting import size
 from flowctl.errors import FlowError, NotFound, Unavailable
-from flowctl.failpoints import reach
 from flowctl.model.cluster.stored_values import DATABASE, StoredValue
 from flowctl.services.control import Control
 from flowctl.services.values.stores import open_value_store, place_of, store_errors
-from flowctl.text.approval_links import hide_links_in_chunks
-from flowctl.text.formatting import size
 
 log = logging.getLogger(__name__)
 

@@ -16,6 +16,7 @@ from itertools import islice
 
 from msgspec import structs
 
+from flowctl.base.text.formatting import age, clock_time, one_line
 from flowctl.errors import NotFound, StateDenied
 from flowctl.model.addresses import QueueName, SocketName, processor_of, queue_of, split_queue
 from flowctl.model.calls.call_columns import call_of
@@ -44,7 +45,6 @@ from flowctl.services.networks import sockets as socket_records
 from flowctl.services.object_names import scope
 from flowctl.services.queues import stored_calls
 from flowctl.services.waits import joins
-from flowctl.text.formatting import age, clock_time, one_line
 
 GROUPS = 5
 """Partitions or joins of each wait in a listing."""

@@ -8,13 +8,13 @@ from typing import TypeVar
 
 from msgspec import structs
 
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.text.environments import is_pattern
 from flowctl.errors import Conflict, InvalidInput, NotFound, Refused
 from flowctl.model.cluster.access import Account, Right, Role, Token
 from flowctl.state.db import rows, tables
 from flowctl.state.db.database import Repository, reading, representable, writing
 from flowctl.state.db.stored_forms import moment, read_json
-from flowctl.text.environments import is_pattern
 
 T = TypeVar("T")
 

@@ -18,7 +18,7 @@ from typing import Any
 
 from psycopg2 import OperationalError
 
-from flowctl.clock import SystemClock, time_left
+from flowctl.base.clock import SystemClock, time_left
 from flowctl.state.backends.connections import connections_per_agent
 from flowctl.state.backends.postgres import PostgresDriver
 from flowctl.state.backends.statement_timeout import LIMIT

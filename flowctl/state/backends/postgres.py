@@ -18,9 +18,10 @@ from typing import Any
 
 import msgspec
 
-from flowctl.clock import SystemClock, until_deadline
-from flowctl.config.passwords import Candidates
-from flowctl.config.settings import redact
+from flowctl.base.clock import SystemClock, until_deadline
+from flowctl.base.config.passwords import Candidates
+from flowctl.base.config.settings import redact
+from flowctl.base.forking import sever
 from flowctl.errors import (
     Conflict,
     FlowError,
@@ -30,7 +31,6 @@ from flowctl.errors import (
     StateMissing,
     StateUnavailable,
 )
-from flowctl.forking import sever
 from flowctl.state.accounts import account_errors
 from flowctl.state.backends.connections import (
     TOO_MANY,

@@ -21,13 +21,13 @@ from typing import Any
 
 from psycopg2 import OperationalError
 
-from flowctl.clock import SystemClock, time_left
+from flowctl.base.clock import SystemClock, time_left
+from flowctl.base.system.backoff import Backoff
+from flowctl.base.system.polling import poll
 from flowctl.state.backends.lending import BorrowedConnection, OwnConnection
 from flowctl.state.backends.postgres import PostgresDriver
 from flowctl.state.backends.worker_channel import WorkerSockets
 from flowctl.state.db.drivers import DriverError
-from flowctl.system.backoff import Backoff
-from flowctl.system.polling import poll
 
 BUSY = 0.1
 """The share of its time that a busy worker spends on the database, or waits for it."""

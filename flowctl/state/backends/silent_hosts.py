@@ -7,7 +7,7 @@ import socket
 from collections.abc import Collection
 from contextlib import ExitStack, suppress
 
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 
 TIMEOUT = 0.3
 """Seconds; a host that is only slower is still tried, after the others."""

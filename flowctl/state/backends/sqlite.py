@@ -20,11 +20,11 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from flowctl.clock import time_left
+from flowctl.base.clock import time_left
+from flowctl.base.system import wakeup
+from flowctl.base.system.write_lock import Gate, check_sqlite
 from flowctl.errors import Conflict, FlowError, InvalidInput, Misconfigured, StateUnavailable
 from flowctl.model.ids import new_id
-from flowctl.process import wakeup
-from flowctl.process.write_lock import Gate, check_sqlite
 from flowctl.state.db.drivers import DATABASE_TIMEOUT, Channel, Driver, DriverError, Kind, Mode
 
 _BLOCK = 100

@@ -11,7 +11,7 @@ import threading
 from contextlib import suppress
 from math import inf
 
-from flowctl.clock import SystemClock, time_left
+from flowctl.base.clock import SystemClock, time_left
 
 LIMIT = 35.0
 """Seconds; more than the server's own statement timeout."""

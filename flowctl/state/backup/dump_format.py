@@ -15,7 +15,7 @@ from typing import TypeVar
 
 import msgspec
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import InvalidInput, SchemaMismatch
 from flowctl.state.schema import required_version
 

@@ -13,6 +13,7 @@ from typing import Any
 
 from msgspec.structs import astuple
 
+from flowctl.base.text.approval_links import hide_links
 from flowctl.model.addresses import processor_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Failure
@@ -29,7 +30,6 @@ from flowctl.state.db.fields import (
     micros,
 )
 from flowctl.state.db.traffic_tables import CALL_IS_UNRUN, EXPECTED_MARK, STEP_MARK, CallRow
-from flowctl.text.approval_links import hide_links
 
 COLUMNS = (*Call.__struct_fields__, "processor", "at", "error")
 WITH_INPUT = (*COLUMNS, "input", "input_type")

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from msgspec import structs
 
+from flowctl.base.text.approval_links import hide_links, hide_links_in_body
 from flowctl.model.addresses import QueueName, processor_of, split_queue
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Event
@@ -41,7 +42,6 @@ from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.networks import flow_queries, name_changes, network_links
 from flowctl.state.networks.call_ends import record_cancelled
 from flowctl.state.networks.collectors import read_collectors
-from flowctl.text.approval_links import hide_links, hide_links_in_body
 
 
 class CanvasEnds:

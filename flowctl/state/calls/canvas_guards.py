@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from msgspec import UNSET, structs
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.model.calls.canvas import BODY, FAILURE, Canvas, Guard
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.pointers import path_text

@@ -22,6 +22,7 @@ from operator import attrgetter, itemgetter
 
 from peewee import SQL
 
+from flowctl.base.text.approval_links import hide_links_in_body
 from flowctl.model.calls.call_events import BATCH, Attempt, Link, pack
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Committed, Finished, Known
@@ -62,7 +63,6 @@ from flowctl.state.db.traffic_tables import (
     CallOwnerRow,
     CallRow,
 )
-from flowctl.text.approval_links import hide_links_in_body
 
 MAX_ONE_STATEMENT = 1000
 """Maximum messages of a commit in one statement."""

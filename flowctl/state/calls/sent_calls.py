@@ -17,6 +17,8 @@ from typing import Any, TypeVar
 
 from msgspec import structs
 
+from flowctl.base.text.approval_links import hide_links
+from flowctl.base.text.formatting import first_of
 from flowctl.model.calls import dropped_sends, keyed_inputs
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.cancellation_keys import Recipient
@@ -32,8 +34,6 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import update, write_events
 from flowctl.state.db.traffic_tables import CallRow
-from flowctl.text.approval_links import hide_links
-from flowctl.text.formatting import first_of
 
 SENT = "sent"
 """The action of the event that names the sender of a separate call."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from itertools import accumulate
 
+from flowctl.base.text.approval_links import hide_links_in_body
 from flowctl.model.calls.commits import Passed, Yielded
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.values import Value
@@ -19,7 +20,6 @@ from flowctl.state.db.bulk_sql import insert_new, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
 from flowctl.state.db.rows import delete, select
 from flowctl.state.db.traffic_tables import StreamValueRow
-from flowctl.text.approval_links import hide_links_in_body
 
 _COLUMNS = ("call_id", "position", "content_type", "size", "body")
 _LAST = (

@@ -16,6 +16,7 @@ from datetime import datetime
 
 from peewee import SQL, fn
 
+from flowctl.base.text.approval_links import hide_links
 from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.states import TERMINAL
@@ -44,7 +45,6 @@ from flowctl.state.db.fields import clean, micros
 from flowctl.state.db.rows import delete, expire, select, within
 from flowctl.state.db.tables import columns
 from flowctl.state.db.traffic_tables import TaskEntryRow
-from flowctl.text.approval_links import hide_links
 
 _COLUMNS = ("network", *Entry._fields, "at")
 _UPDATE = "ON CONFLICT (network, id) DO UPDATE SET at = excluded.at, "

@@ -11,8 +11,8 @@ import threading
 from collections.abc import Callable
 from contextlib import closing
 
+from flowctl.base.system.waker import Waker
 from flowctl.state.db.drivers import Channel, Driver
-from flowctl.system.waker import Waker
 
 RETRY_DELAY = 2.0
 """Seconds between attempts to listen."""

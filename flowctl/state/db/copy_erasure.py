@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from flowctl.base.text.environments import NAME_PATTERN, PRODUCTION, SEPARATOR, environment_of
 from flowctl.errors import Refused
 from flowctl.state.db.catalogue import TABLES
 from flowctl.state.db.database import Database, Repository, reading, writing
@@ -22,7 +23,6 @@ from flowctl.state.db.table_life import (
     OfCall,
     Retention,
 )
-from flowctl.text.environments import NAME_PATTERN, PRODUCTION, SEPARATOR, environment_of
 
 _NAME = "erased_network"
 """Stands for the name of the network in the statements."""

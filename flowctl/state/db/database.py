@@ -21,7 +21,7 @@ from contextlib import suppress
 from functools import cache, cached_property, partial, wraps
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-from flowctl.clock import (
+from flowctl.base.clock import (
     TOLERANCE,
     Clock,
     ClusterClock,
@@ -33,13 +33,13 @@ from flowctl.clock import (
     time_left,
     within,
 )
+from flowctl.base.forking import FORK_TIMEOUT, ProcessBound, notice
+from flowctl.base.system.backoff import Backoff
+from flowctl.base.system.polling import poll
 from flowctl.errors import FlowError, InvalidInput, OutcomeUnknown, SchemaMismatch, StateUnavailable
-from flowctl.forking import FORK_TIMEOUT, ProcessBound, notice
 from flowctl.state.db.account_payloads import PARTLY_VISIBLE, PayloadsHidden, with_visible_parts
 from flowctl.state.db.drivers import DATABASE_TIMEOUT, Driver, Kind, Mode
 from flowctl.state.db.outage import Outage
-from flowctl.system.backoff import Backoff
-from flowctl.system.polling import poll
 
 T = TypeVar("T")
 _RETRIES = Backoff(0.04, 0.5)

@@ -11,7 +11,7 @@ import msgspec
 from msgspec.structs import replace
 from peewee import BigIntegerField, BlobField, TextField
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.model.networks.flow import ProcessorSpec, SocketSpec, SourceKind
 from flowctl.model.networks.limits import Scale
 from flowctl.model.networks.webhooks import Scheme, Webhook

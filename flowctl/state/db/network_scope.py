@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Any
 
+from flowctl.base.text.environments import is_pattern
 from flowctl.model.addresses import queue_prefix
 from flowctl.model.networks.name_history import NameChange, NameHistory, Span
 from flowctl.state.db.catalogue import TABLES
@@ -28,7 +29,6 @@ from flowctl.state.db.table_life import (
     OfCall,
     Unfiltered,
 )
-from flowctl.text.environments import is_pattern
 
 _CHANGES_OF_NETWORKS = (
     "SELECT seq, at, old, new FROM name_change"

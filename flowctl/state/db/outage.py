@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 
-from flowctl.clock import SystemClock, time_left
+from flowctl.base.clock import SystemClock, time_left
 from flowctl.errors import StateUnavailable
 from flowctl.state.db.drivers import DATABASE_TIMEOUT
 

@@ -16,7 +16,7 @@ from typing import Any, TypeVar, cast
 
 import msgspec
 
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.errors import Conflict
 from flowctl.state.db.database import Database, Repository, representable, single_statement
 from flowctl.state.db.deferred_writes import DeferredWrites, NeedsTransaction

@@ -30,6 +30,8 @@ from peewee import (
     fn,
 )
 
+from flowctl.base.text.approval_links import hide_links
+from flowctl.base.text.environments import originals_first
 from flowctl.errors import Conflict, InvalidInput, NotFound
 from flowctl.model.addresses import has_network, split_address
 from flowctl.model.calls.calls import Event
@@ -41,8 +43,6 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.drivers import Rows
 from flowctl.state.db.fields import TextColumn, clean, micros, moment
 from flowctl.state.db.tables import CounterRow, NetworkRow, Table, columns, table_name
-from flowctl.text.approval_links import hide_links
-from flowctl.text.environments import originals_first
 
 S = TypeVar("S", bound=Struct)
 

@@ -6,10 +6,10 @@ from collections.abc import Iterable
 from itertools import filterfalse
 from typing import NamedTuple
 
+from flowctl.base.text.environments import is_pattern
 from flowctl.model.addresses import name_in_prefix
 from flowctl.model.networks.name_history import Span
 from flowctl.state.db.fields import micros
-from flowctl.text.environments import is_pattern
 
 IS_NOT_OF_DELETED = (
     "NOT EXISTS (SELECT 1 FROM deleted_network AS deleted"

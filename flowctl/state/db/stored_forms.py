@@ -9,7 +9,7 @@ from typing import TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import Misconfigured
 from flowctl.model.networks.flow import SocketSpec
 from flowctl.model.networks.webhooks import Webhook

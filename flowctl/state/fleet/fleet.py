@@ -10,6 +10,7 @@ from typing import Any, Generic, TypeVar
 from msgspec import Struct
 from peewee import SQL
 
+from flowctl.base.text.formatting import plural
 from flowctl.errors import Refused
 from flowctl.model.cluster.fleet import Agent, Deployment, Node, Worker
 from flowctl.model.cluster.placement import Assignment, Fleet, PlacementStep
@@ -74,7 +75,6 @@ from flowctl.state.networks import agent_requests
 from flowctl.state.networks.flow_queries import OwnSocket, with_sockets
 from flowctl.state.networks.removal import remove_if_idle
 from flowctl.state.networks.socket_pauses import IS_PAUSED
-from flowctl.text.formatting import plural
 
 S = TypeVar("S", bound=Struct)
 

@@ -16,6 +16,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from flowctl.base.text.formatting import plural, size
 from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.fleet import Agent, Deployment
 from flowctl.model.cluster.placement import Create, PlacementStep, Resize, Resume
@@ -36,7 +37,6 @@ from flowctl.state.db.rows import (
 )
 from flowctl.state.db.tables import AgentRow, DeploymentRow, ProcessorRow
 from flowctl.state.networks.removal import retire
-from flowctl.text.formatting import plural, size
 
 Key = tuple[str, str]
 """Network and name."""

@@ -13,6 +13,7 @@ from typing import Any
 
 from peewee import SQL, Case, fn
 
+from flowctl.base.text.formatting import plural
 from flowctl.errors import Refused
 from flowctl.model.addresses import (
     SocketName,
@@ -45,7 +46,6 @@ from flowctl.state.db.traffic_tables import (
 from flowctl.state.networks import flow_queries, name_changes
 from flowctl.state.networks.call_ends import record_cancelled, record_reopened
 from flowctl.state.networks.removal import detach_held_calls
-from flowctl.text.formatting import plural
 
 _NO_PLUG = Failure(type=REMOVED, message="the plug that gathers it was removed")
 

@@ -12,6 +12,7 @@ from datetime import datetime
 
 from msgspec import structs
 
+from flowctl.base.text.formatting import plural
 from flowctl.errors import Refused
 from flowctl.model.addresses import (
     SocketName,
@@ -38,7 +39,6 @@ from flowctl.state.networks import (
     webhook_addresses,
 )
 from flowctl.state.networks.apply_changes import carry_out
-from flowctl.text.formatting import plural
 
 
 def carry_out_all(database: Database, changes: Changes, as_of: datetime | None = None) -> None:

@@ -12,7 +12,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import NotFound
 from flowctl.model.networks.flow import Argument, Socket, SocketSpec, Task, Track
 from flowctl.state.db.database import Database, Repository, reading

@@ -16,15 +16,15 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 
+from flowctl.base.text.formatting import plural
 from flowctl.errors import FlowError
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.networks.words import Words
-from flowctl.presenters import wording
-from flowctl.render.basics.lines import Line, line
-from flowctl.render.basics.tones import Tone
+from flowctl.output.presenters import wording
+from flowctl.output.render.basics.lines import Line, line
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues, undo
-from flowctl.text.formatting import plural
 from flowctl.tui.core import confirmation
 from flowctl.tui.core.actions import Action, Effect
 from flowctl.tui.core.background_reads import Link, Unexpected

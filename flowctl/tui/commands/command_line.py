@@ -11,14 +11,14 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 
+from flowctl.base.text.formatting import with_article
 from flowctl.errors import Denied, FlowError, InvalidInput
 from flowctl.model.addresses import Address, split_address, split_name
-from flowctl.presenters.kinds import names as names_of
-from flowctl.render.basics.tones import Tone
+from flowctl.output.presenters.kinds import names as names_of
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.access import contexts
 from flowctl.services.control import Control
 from flowctl.services.networks import task_names
-from flowctl.text.formatting import with_article
 from flowctl.tui.commands import commands, exporting, menu, switch_context
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.commands.helping import every_key, object_options, option_lines

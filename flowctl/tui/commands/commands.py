@@ -26,7 +26,7 @@ from flowctl.errors import InvalidInput
 from flowctl.model.addresses import has_socket, split_name
 from flowctl.model.calls.tags import selector
 from flowctl.model.networks.naming import nearest
-from flowctl.render.basics.kinds import KINDS, is_kind, kind_of
+from flowctl.output.render.basics.kinds import KINDS, is_kind, kind_of
 
 
 @dataclass(frozen=True)

@@ -13,8 +13,8 @@ from pathlib import Path
 from textual.app import SuspendNotSupported
 
 from flowctl.errors import FlowError, RecipeError
-from flowctl.render.basics.lines import line
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import line
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.editing import editing, editor
 from flowctl.services.networks import recipes

@@ -14,8 +14,8 @@ from textual.screen import Screen
 
 from flowctl.errors import InvalidInput
 from flowctl.model.synonyms import OLDER
+from flowctl.output.render.basics.table import VERSION, builtin
 from flowctl.portable.formats import tables
-from flowctl.render.basics.table import VERSION, builtin
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.saving import save
 from flowctl.tui.core.view import View

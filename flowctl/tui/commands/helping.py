@@ -12,12 +12,12 @@ from functools import partial
 from itertools import groupby
 from pathlib import Path
 
+from flowctl.base.text.formatting import with_article
 from flowctl.model.networks.words import Words
-from flowctl.render.basics.filters import parse
-from flowctl.render.basics.lines import Line, line
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.filters import parse
+from flowctl.output.render.basics.lines import Line, line
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.operations import Danger
-from flowctl.text.formatting import with_article
 from flowctl.tui.core.actions import Action, Group, worded
 from flowctl.tui.core.header import Tab
 from flowctl.tui.core.keymap import Keymap, format_key

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from flowctl.render.basics.lines import line
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import line
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.commands.helping import (
     COMMON,
     Option,

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import partial
 
-from flowctl.render.basics.lines import line
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import line
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.commands.clipboard import for_terminal, hand_over, keep, native

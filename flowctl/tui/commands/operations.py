@@ -10,14 +10,15 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+from flowctl.base.text.formatting import plural
 from flowctl.model.addresses import QueueName, address_of, address_prefix, is_dead
 from flowctl.model.calls.call_queries import CancelledCall
 from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.networks.flow import Processor, Socket
+from flowctl.output.render.basics.lines import Line, line
+from flowctl.output.render.basics.tones import Tone
+from flowctl.output.render.calls.call_tables import cancelled_call
 from flowctl.recipe.changes.change_text import summary
-from flowctl.render.basics.lines import Line, line
-from flowctl.render.basics.tones import Tone
-from flowctl.render.calls.call_tables import cancelled_call
 from flowctl.services import deletions, operations
 from flowctl.services.calls import handled_failures
 from flowctl.services.cluster import drains, fleet, health, socket_pauses
@@ -27,7 +28,6 @@ from flowctl.services.networks import versions
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.queues import queues
 from flowctl.services.queues.cancelled_runs import describe_left_out
-from flowctl.text.formatting import plural
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
 from flowctl.tui.core.confirmation import warning_lines

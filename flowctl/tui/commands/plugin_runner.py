@@ -14,11 +14,11 @@ from collections.abc import Sequence
 
 from textual.app import SuspendNotSupported
 
+from flowctl.base.text.formatting import plural
 from flowctl.errors import FlowError, InvalidInput
-from flowctl.render.basics.lines import Line, line
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import Line, line
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.text.formatting import plural
 from flowctl.tui.commands.suspend import lend
 from flowctl.tui.core import confirmation
 from flowctl.tui.core.plugins import Plugin

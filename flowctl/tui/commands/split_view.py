@@ -12,7 +12,7 @@ from textual import events
 from textual.timer import Timer
 from textual.widget import Widget
 
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.dashboard import Dashboard
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.screen_protocols import PartScreen

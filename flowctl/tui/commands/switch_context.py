@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from functools import partial
 
-from flowctl.config.contexts import Context
-from flowctl.config.settings import LINE, Settings
+from flowctl.base.config.contexts import Context
+from flowctl.base.config.settings import LINE, Settings
+from flowctl.base.text.formatting import with_article
 from flowctl.errors import FlowError
-from flowctl.render.basics.lines import line
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import line
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.access import contexts
-from flowctl.text.formatting import with_article
 from flowctl.tui.commands.helping import Option
 from flowctl.tui.core.screen_protocols import CommandScreen
 from flowctl.tui.widgets.panels import Chooser

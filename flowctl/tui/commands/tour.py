@@ -7,8 +7,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from operator import or_
 
-from flowctl.render.basics.lines import Line, Span, line, wrap_words
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import Line, Span, line, wrap_words
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.local import demo
 from flowctl.tui.core.screen_protocols import PartScreen

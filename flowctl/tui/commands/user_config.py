@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from flowctl.config import toml_source
-from flowctl.render.basics import layouts
-from flowctl.render.basics.layouts import Layouts
+from flowctl.base.config import toml_source
+from flowctl.output.render.basics import layouts
+from flowctl.output.render.basics.layouts import Layouts
 from flowctl.tui.commands.plugin_runner import PluginRunner
 from flowctl.tui.core import keymap, plugins
 from flowctl.tui.core.actions import Registry, on

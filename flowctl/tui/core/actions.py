@@ -17,12 +17,12 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, TypeVar
 
+from flowctl.base.text.formatting import with_article
 from flowctl.errors import FlowError
 from flowctl.model.networks.words import OF_RECIPES, Words
-from flowctl.render.basics.lines import Line
+from flowctl.output.render.basics.lines import Line
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
-from flowctl.text.formatting import with_article
 from flowctl.tui.core.targets import Target, line
 
 T = TypeVar("T")

@@ -10,10 +10,10 @@ from collections.abc import Iterator, Sequence
 from datetime import datetime
 
 from flowctl.model.addresses import QueueName, is_dead
-from flowctl.render.basics.boxes import fit
-from flowctl.render.basics.lines import Line, Span, cut_off, line, wrap_words
-from flowctl.render.basics.text_width import size
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.boxes import fit
+from flowctl.output.render.basics.lines import Line, Span, cut_off, line, wrap_words
+from flowctl.output.render.basics.text_width import size
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.keymap import Keymap
 from flowctl.tui.core.messages import Notice

@@ -7,9 +7,9 @@ from typing import Any
 
 from textual.geometry import Region
 
-from flowctl.render.basics.lines import Span
-from flowctl.render.basics.listing import filter_for
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import Span
+from flowctl.output.render.basics.listing import filter_for
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.dashboard import Dashboard, Sheet, Tile, columns, rows
 from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.widgets.grid import Grid

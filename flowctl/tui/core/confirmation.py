@@ -6,14 +6,14 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
+from flowctl.base.text.formatting import age, plural, with_article
 from flowctl.errors import FlowError, OutcomeUnknown, Unavailable
 from flowctl.model.networks.words import OF_RECIPES, Words
-from flowctl.presenters import wording
-from flowctl.render.basics.lines import Line, line, wrap_words
-from flowctl.render.basics.tones import Tone
+from flowctl.output.presenters import wording
+from flowctl.output.render.basics.lines import Line, line, wrap_words
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.networks.undo import Due
 from flowctl.services.operations import Danger
-from flowctl.text.formatting import age, plural, with_article
 from flowctl.tui.core.actions import Action
 from flowctl.tui.core.background_reads import Link
 from flowctl.tui.core.targets import Target

@@ -21,10 +21,10 @@ from textual import events
 from textual.geometry import Region
 from textual.widget import Widget
 
-from flowctl.render.basics.boxes import box, with_scroll_bar
-from flowctl.render.basics.lines import Line, Span, cut_off
-from flowctl.render.basics.text_width import size
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.boxes import box, with_scroll_bar
+from flowctl.output.render.basics.lines import Line, Span, cut_off
+from flowctl.output.render.basics.text_width import size
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.view import View, moves
 from flowctl.tui.core.view_history import ViewPlace

@@ -6,11 +6,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from flowctl.render.basics.boxes import fit
-from flowctl.render.basics.lines import Line, Span
-from flowctl.render.basics.text_width import size
-from flowctl.render.basics.tones import Tone
-from flowctl.text.formatting import duration, one_line, plural, without_address
+from flowctl.base.text.formatting import duration, one_line, plural, without_address
+from flowctl.output.render.basics.boxes import fit
+from flowctl.output.render.basics.lines import Line, Span
+from flowctl.output.render.basics.text_width import size
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.background_reads import Link
 
 ONE_ROW = 190

@@ -17,11 +17,11 @@ from pathlib import Path
 
 from textual.keys import Keys
 
-from flowctl.config import toml_source as written_file
-from flowctl.config.toml_source import Written
+from flowctl.base.config import toml_source as written_file
+from flowctl.base.config.toml_source import Written
 from flowctl.errors import Misconfigured
 from flowctl.model.networks.naming import nearest
-from flowctl.render.basics.kinds import KINDS
+from flowctl.output.render.basics.kinds import KINDS
 from flowctl.services.operations import Danger
 from flowctl.tui.core.actions import Action, Group, Registry
 from flowctl.tui.core.targets import Target

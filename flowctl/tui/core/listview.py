@@ -13,14 +13,15 @@ from typing import Any, ClassVar
 
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import count, plural
 from flowctl.errors import Misconfigured
 from flowctl.model.addresses import Address, address_of
-from flowctl.presenters.kinds import page
-from flowctl.presenters.selection import Selection
-from flowctl.render.basics.filters import Filter, parse
-from flowctl.render.basics.kinds import plural_of
-from flowctl.render.basics.lines import Span
-from flowctl.render.basics.listing import (
+from flowctl.output.presenters.kinds import page
+from flowctl.output.presenters.selection import Selection
+from flowctl.output.render.basics.filters import Filter, parse
+from flowctl.output.render.basics.kinds import plural_of
+from flowctl.output.render.basics.lines import Span
+from flowctl.output.render.basics.listing import (
     Board,
     Row,
     SortOrder,
@@ -29,9 +30,8 @@ from flowctl.render.basics.listing import (
     next_order,
     select_columns,
 )
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.text.formatting import count, plural
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.selector_terms import Selectors, ignored_selectors, split_selectors
 from flowctl.tui.core.targets import Target, line

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
-from flowctl.render.basics.lines import Line, line
-from flowctl.render.basics.tones import Tone
-from flowctl.text.formatting import time_of_day
+from flowctl.base.text.formatting import time_of_day
+from flowctl.output.render.basics.lines import Line, line
+from flowctl.output.render.basics.tones import Tone
 
 
 @dataclass(frozen=True)

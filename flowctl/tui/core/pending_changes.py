@@ -7,9 +7,9 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from itertools import count
 
-from flowctl.render.basics.lines import Line, line
-from flowctl.render.basics.tones import Tone
-from flowctl.text.formatting import duration
+from flowctl.base.text.formatting import duration
+from flowctl.output.render.basics.lines import Line, line
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.messages import Notice
 
 LATE = 1.0

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from flowctl.base.text.formatting import printable
+from flowctl.output.render.basics.lines import Line, line
+from flowctl.output.render.basics.tones import Tone
+from flowctl.output.render.networks.changes import plan_text, with_tone
 from flowctl.recipe.changes.diff import Changes
-from flowctl.render.basics.lines import Line, line
-from flowctl.render.basics.tones import Tone
-from flowctl.render.networks.changes import plan_text, with_tone
 from flowctl.services.networks.recipes import Plan
-from flowctl.text.formatting import printable
 
 
 def plan_lines(plan: Plan) -> list[Line]:

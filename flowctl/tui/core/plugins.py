@@ -26,12 +26,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from flowctl.config.toml_source import Written
+from flowctl.base.config.toml_source import Written
+from flowctl.base.text.formatting import with_article
 from flowctl.errors import InvalidInput, Misconfigured
-from flowctl.render.basics.columns import value_at
-from flowctl.render.basics.kinds import is_kind, kind_of
+from flowctl.output.render.basics.columns import value_at
+from flowctl.output.render.basics.kinds import is_kind, kind_of
 from flowctl.services.operations import Danger
-from flowctl.text.formatting import with_article
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import RENAMED

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from datetime import datetime
 
-from flowctl.config.settings import Settings
+from flowctl.base.config.settings import Settings
 from flowctl.tui.core.background_reads import FeedReading
 
 RUN_TIMEOUT = 120.0

@@ -11,14 +11,14 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, Protocol
 
-from flowctl.clock import Clock
-from flowctl.config.settings import Settings
+from flowctl.base.clock import Clock
+from flowctl.base.config.settings import Settings
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.local_run import Trial
 from flowctl.model.networks.words import Words
-from flowctl.render.basics.layouts import Layouts
-from flowctl.render.basics.lines import Line
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.layouts import Layouts
+from flowctl.output.render.basics.lines import Line
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.editing.draft_store import DraftStore
 from flowctl.tui.core.actions import Action, Registry

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from flowctl.config.paths import expand
+from flowctl.base.config.paths import expand
 from flowctl.errors import InvalidInput
 
 

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Any
 
-from flowctl.render.basics.lines import Span
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import Span
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.cluster.processors import MAX_CONCURRENCY
 from flowctl.tui.core.targets import Target
 

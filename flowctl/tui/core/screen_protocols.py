@@ -11,7 +11,7 @@ from typing import Any, Protocol
 from textual.app import App
 from textual.geometry import Size
 
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.actions import Action
 from flowctl.tui.core.confirmation import ActionState
 from flowctl.tui.core.messages import Notice

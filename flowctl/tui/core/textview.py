@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar
 
+from flowctl.base.text.formatting import plural
 from flowctl.errors import FlowError
-from flowctl.render.basics.lines import Line, Span
-from flowctl.render.basics.tones import Tone
-from flowctl.text.formatting import plural
+from flowctl.output.render.basics.lines import Line, Span
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.saving import save
 from flowctl.tui.core.view import View
 from flowctl.tui.core.view_history import ViewPlace

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from datetime import datetime
 from functools import partial
 
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.actions import Action
 from flowctl.tui.core.keymap import format_key
 from flowctl.tui.core.messages import Notice

@@ -15,9 +15,9 @@ from typing import Any, ClassVar, cast
 from textual.message import Message
 from textual.widget import Widget
 
-from flowctl.render.basics.boxes import box, centered, inside, with_scroll_bar
-from flowctl.render.basics.lines import Span
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.boxes import box, centered, inside, with_scroll_bar
+from flowctl.output.render.basics.lines import Span
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.actions import Action, Group, Handler, on, worded
 from flowctl.tui.core.background_reads import FeedReading, Link, PeriodicReader, Read, is_outage
 from flowctl.tui.core.protocols import ViewScreen

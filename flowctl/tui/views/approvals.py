@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from typing import Any
 
 from flowctl.model.calls.approvals import Verdict
-from flowctl.presenters import wording
-from flowctl.presenters.approvals import Inbox, read_inbox
-from flowctl.render.basics.lines import Line, line
-from flowctl.render.basics.listing import board
-from flowctl.render.basics.tones import Tone
-from flowctl.render.calls.approvals import preview_lines
+from flowctl.output.presenters import wording
+from flowctl.output.presenters.approvals import Inbox, read_inbox
+from flowctl.output.render.basics.lines import Line, line
+from flowctl.output.render.basics.listing import board
+from flowctl.output.render.basics.tones import Tone
+from flowctl.output.render.calls.approvals import preview_lines
 from flowctl.services.calls import approvals
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger

@@ -11,6 +11,7 @@ from typing import Any
 from msgspec.structs import replace
 from textual.message import Message
 
+from flowctl.base.text.formatting import age, plural, printable
 from flowctl.errors import FlowError
 from flowctl.model.calls.call_queries import MOST_COUNTED, CallFilter
 from flowctl.model.calls.calls import Call
@@ -18,22 +19,21 @@ from flowctl.model.calls.replay_plans import ReplayPlan
 from flowctl.model.calls.values import Value
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.model.summaries import CallRecords
+from flowctl.output.presenters import kinds
+from flowctl.output.presenters.selection import Selection
+from flowctl.output.render.basics.lines import Line, Span
+from flowctl.output.render.basics.listing import Board, board, in_order, rows_to_read
+from flowctl.output.render.basics.table import builtin
+from flowctl.output.render.basics.tones import Tone
+from flowctl.output.render.calls.callpage import call_lines
+from flowctl.output.render.calls.replay_plans import plan_text
 from flowctl.portable.formats.unset_marks import without_marks
-from flowctl.presenters import kinds
-from flowctl.presenters.selection import Selection
-from flowctl.render.basics.lines import Line, Span
-from flowctl.render.basics.listing import Board, board, in_order, rows_to_read
-from flowctl.render.basics.table import builtin
-from flowctl.render.basics.tones import Tone
-from flowctl.render.calls.callpage import call_lines
-from flowctl.render.calls.replay_plans import plan_text
 from flowctl.services.calls import calls, earlier_replays, handled_failures, queued, replays
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.records.call_selectors import selecting
 from flowctl.services.runs import removed_failures, replay_plans
 from flowctl.services.values.edited_inputs import with_marks
-from flowctl.text.formatting import age, plural, printable
 from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.confirmation import warning_lines

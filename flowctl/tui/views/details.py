@@ -6,15 +6,15 @@ from collections.abc import Iterator, Sequence
 from math import ceil
 from typing import Any
 
-from flowctl.presenters.kinds import sheet
-from flowctl.render.basics import lines as text
-from flowctl.render.basics.boxes import beside, fit
-from flowctl.render.basics.lines import Line, Span
-from flowctl.render.basics.table import Sheet, Table, single
-from flowctl.render.basics.text_width import pad, size
-from flowctl.render.basics.tones import Tone, tone_of
-from flowctl.render.basics.yaml import to_yaml
-from flowctl.text.formatting import clock_time, printable
+from flowctl.base.text.formatting import clock_time, printable
+from flowctl.output.presenters.kinds import sheet
+from flowctl.output.render.basics import lines as text
+from flowctl.output.render.basics.boxes import beside, fit
+from flowctl.output.render.basics.lines import Line, Span
+from flowctl.output.render.basics.table import Sheet, Table, single
+from flowctl.output.render.basics.text_width import pad, size
+from flowctl.output.render.basics.tones import Tone, tone_of
+from flowctl.output.render.basics.yaml import to_yaml
 from flowctl.tui.core.background_reads import Link, Read
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.textview import TextView

@@ -11,17 +11,18 @@ from typing import Any, NamedTuple
 
 from textual.widget import Widget
 
+from flowctl.base.text.formatting import plural
 from flowctl.model.addresses import SocketName, address_of, dead_queue, queue_of, socket_prefix
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.tags import Tag
 from flowctl.model.calls.values import Value
-from flowctl.render.basics.lines import Line, Span, wrap_words
-from flowctl.render.basics.listing import Board, Row, board
-from flowctl.render.basics.tones import Tone
-from flowctl.render.calls.failures import cause_lines, latest_lines
-from flowctl.render.calls.failures import failures as table
-from flowctl.render.calls.run_lists import fitted
+from flowctl.output.render.basics.lines import Line, Span, wrap_words
+from flowctl.output.render.basics.listing import Board, Row, board
+from flowctl.output.render.basics.tones import Tone
+from flowctl.output.render.calls.failures import cause_lines, latest_lines
+from flowctl.output.render.calls.failures import failures as table
+from flowctl.output.render.calls.run_lists import fitted
 from flowctl.services.calls import earlier_replays, failures, handled_failures, remedies, replays
 from flowctl.services.control import Control
 from flowctl.services.networks import task_names
@@ -30,7 +31,6 @@ from flowctl.services.queues import queues
 from flowctl.services.queues.cancelled_runs import describe_left_out
 from flowctl.services.records import tags
 from flowctl.services.runs import removed_failures, run_list
-from flowctl.text.formatting import plural
 from flowctl.tui.core.actions import Action, Effect, change
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.confirmation import warning_lines

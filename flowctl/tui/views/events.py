@@ -6,14 +6,14 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
-from flowctl.presenters import wording
-from flowctl.render.basics.kinds import is_kind
-from flowctl.render.basics.lines import Span
-from flowctl.render.basics.lines import line as words_line
-from flowctl.render.basics.listing import Board, board
-from flowctl.render.basics.tones import Tone
-from flowctl.render.cluster.event_feed import feed
-from flowctl.render.networks.history import history
+from flowctl.output.presenters import wording
+from flowctl.output.render.basics.kinds import is_kind
+from flowctl.output.render.basics.lines import Span
+from flowctl.output.render.basics.lines import line as words_line
+from flowctl.output.render.basics.listing import Board, board
+from flowctl.output.render.basics.tones import Tone
+from flowctl.output.render.cluster.event_feed import feed
+from flowctl.output.render.networks.history import history
 from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.networks import undo

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flowctl.render.basics.kinds import plural_of
+from flowctl.output.render.basics.kinds import plural_of
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.view import View
 

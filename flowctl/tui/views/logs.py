@@ -9,13 +9,20 @@ from datetime import timedelta
 from functools import partial
 from typing import Any
 
-from flowctl.render.basics.lines import Line, Span, cut_off, line
-from flowctl.render.basics.tones import Tone
-from flowctl.render.cluster.log_lines import AROUND, LEVELS, LineRateMeter, LogLine, Show, Style
+from flowctl.base.text.formatting import count, duration, first_of, plural
+from flowctl.output.render.basics.lines import Line, Span, cut_off, line
+from flowctl.output.render.basics.tones import Tone
+from flowctl.output.render.cluster.log_lines import (
+    AROUND,
+    LEVELS,
+    LineRateMeter,
+    LogLine,
+    Show,
+    Style,
+)
 from flowctl.services.logs.logs import Filter
 from flowctl.services.logs.remote_logs import MergedLogs
 from flowctl.services.records.tagged_lines import poll_with_tags
-from flowctl.text.formatting import count, duration, first_of, plural
 from flowctl.tui.commands.navigation import Navigation
 from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read

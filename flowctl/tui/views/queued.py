@@ -10,19 +10,19 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from flowctl.base.text.formatting import plural
 from flowctl.errors import NotFound
 from flowctl.model.addresses import QueueName, address_of, is_dead, network_of
 from flowctl.model.calls.messages import Failure, Message
-from flowctl.render.basics.lines import Line, Span
-from flowctl.render.basics.listing import Board, Row, board, in_order
-from flowctl.render.basics.tones import Tone
-from flowctl.render.calls.call_tables import messages
-from flowctl.render.calls.messagepage import message_lines
+from flowctl.output.render.basics.lines import Line, Span
+from flowctl.output.render.basics.listing import Board, Row, board, in_order
+from flowctl.output.render.basics.tones import Tone
+from flowctl.output.render.calls.call_tables import messages
+from flowctl.output.render.calls.messagepage import message_lines
 from flowctl.services.calls import failures, handled_failures
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.queues import backlog, queues
-from flowctl.text.formatting import plural
 from flowctl.tui.core.actions import Action, Effect, Group, change, command
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.confirmation import warning_lines

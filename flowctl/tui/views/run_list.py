@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 from msgspec import structs
 from textual.widget import Widget
 
+from flowctl.base.text.formatting import one_line, plural, printable
 from flowctl.errors import FlowError, InvalidInput, NotFound, Refused
 from flowctl.model.addresses import Address
 from flowctl.model.calls.approvals import Verdict
@@ -31,22 +32,21 @@ from flowctl.model.calls.run_queries import (
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import MAX_TERM
 from flowctl.model.listed_runs import ListedRun
-from flowctl.presenters import wording
+from flowctl.output.presenters import wording
+from flowctl.output.render.basics.lines import Line, Span
+from flowctl.output.render.basics.lines import line as text_line
+from flowctl.output.render.basics.listing import Board, Row, board
+from flowctl.output.render.basics.table import Table
+from flowctl.output.render.basics.tones import Tone
+from flowctl.output.render.calls import run_lists
+from flowctl.output.render.calls.approvals import summarize
+from flowctl.output.render.calls.call_tables import describe_cancellation
 from flowctl.recipe.syntax.times import moment
-from flowctl.render.basics.lines import Line, Span
-from flowctl.render.basics.lines import line as text_line
-from flowctl.render.basics.listing import Board, Row, board
-from flowctl.render.basics.table import Table
-from flowctl.render.basics.tones import Tone
-from flowctl.render.calls import run_lists
-from flowctl.render.calls.approvals import summarize
-from flowctl.render.calls.call_tables import describe_cancellation
 from flowctl.services.calls import handled_failures, remedies, replays
 from flowctl.services.control import Control
 from flowctl.services.networks import task_names
 from flowctl.services.operations import Danger
 from flowctl.services.runs import run_calls, run_cancellations, run_list
-from flowctl.text.formatting import one_line, plural, printable
 from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.confirmation import warning_lines

@@ -5,8 +5,8 @@ from __future__ import annotations
 import shlex
 
 from flowctl.model.calls.tags import Match, selector
-from flowctl.render.basics.listing import Board, board
-from flowctl.render.calls.found_runs import found_runs
+from flowctl.output.render.basics.listing import Board, board
+from flowctl.output.render.calls.found_runs import found_runs
 from flowctl.services.control import Control
 from flowctl.services.records import tags
 from flowctl.services.runs import found_runs as search

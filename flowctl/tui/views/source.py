@@ -8,21 +8,21 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from flowctl.config.settings import redact
+from flowctl.base.config.settings import redact
+from flowctl.base.text.formatting import printable
 from flowctl.errors import FlowError, InvalidInput, NotFound, Refused
 from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.networks.commit import Commit
 from flowctl.model.networks.source import Source, SourceKind
-from flowctl.render.basics.highlighting import numbered
-from flowctl.render.basics.lines import EMPTY, Line, Span, line, wrap_words
-from flowctl.render.basics.listing import board
-from flowctl.render.basics.tones import Tone
-from flowctl.render.networks import commits
-from flowctl.render.networks.changes import with_tone
+from flowctl.output.render.basics.highlighting import numbered
+from flowctl.output.render.basics.lines import EMPTY, Line, Span, line, wrap_words
+from flowctl.output.render.basics.listing import board
+from flowctl.output.render.basics.tones import Tone
+from flowctl.output.render.networks import commits
+from flowctl.output.render.networks.changes import with_tone
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
 from flowctl.services.sources.git_history import GitHistory
-from flowctl.text.formatting import printable
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.browser import Browser
 from flowctl.tui.core.confirmation import sentence

@@ -6,19 +6,25 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from flowctl.base.text.formatting import plural
 from flowctl.model.calls.run_folding import FoldedRow, Folding, Unfolding, problems
 from flowctl.model.calls.run_nodes import PAGE, NodeKind, RunNode, TracedRun
 from flowctl.model.calls.run_periods import shares
 from flowctl.model.calls.runs import RunStatus
-from flowctl.render.basics.boxes import centered
-from flowctl.render.basics.filters import Filter
-from flowctl.render.basics.lines import EMPTY, Line, Span, line
-from flowctl.render.basics.listing import Board, Row
-from flowctl.render.basics.table import Column, builtin
-from flowctl.render.basics.tones import Tone
-from flowctl.render.calls.waterfall import SIGNS, TimelineRow, call_below, run_totals, timeline
+from flowctl.output.render.basics.boxes import centered
+from flowctl.output.render.basics.filters import Filter
+from flowctl.output.render.basics.lines import EMPTY, Line, Span, line
+from flowctl.output.render.basics.listing import Board, Row
+from flowctl.output.render.basics.table import Column, builtin
+from flowctl.output.render.basics.tones import Tone
+from flowctl.output.render.calls.waterfall import (
+    SIGNS,
+    TimelineRow,
+    call_below,
+    run_totals,
+    timeline,
+)
 from flowctl.services.runs.traced_runs import RunReader
-from flowctl.text.formatting import plural
 from flowctl.tui.core import targets
 from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
+from flowctl.base.text.formatting import plural
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.rollouts import RolloutState
+from flowctl.output.render.basics.lines import Line
 from flowctl.planning.rollout_reports import sentence
-from flowctl.render.basics.lines import Line
 from flowctl.services.calls import handled_failures, replays
 from flowctl.services.calls.replays import Choice
 from flowctl.services.control import Control
 from flowctl.services.networks import rollouts
 from flowctl.services.operations import Danger
 from flowctl.services.records.call_selectors import selecting
-from flowctl.text.formatting import plural
 from flowctl.tui.core.actions import Action, Effect, Group, change, command
 from flowctl.tui.core.confirmation import warning_lines
 from flowctl.tui.core.listview import ListView

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from flowctl.presenters.kinds import page
-from flowctl.render.basics.listing import Board, board
+from flowctl.output.presenters.kinds import page
+from flowctl.output.render.basics.listing import Board, board
 from flowctl.services.cluster import health, processors
 from flowctl.services.control import Control
 from flowctl.tui.core.background_reads import Read

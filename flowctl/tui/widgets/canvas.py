@@ -22,8 +22,8 @@ from textual.message import Message
 from textual.strip import Strip
 from textual.widget import Widget
 
-from flowctl.render.basics.ascii_text import to_ascii
-from flowctl.render.basics.lines import EMPTY, Line, changes
+from flowctl.output.render.basics.ascii_text import to_ascii
+from flowctl.output.render.basics.lines import EMPTY, Line, changes
 from flowctl.tui.widgets.themes import ColorTheme
 
 _FAR = 10**9
@@ -204,7 +204,7 @@ _BARE = Style(underline=False)
 
 @lru_cache(512)
 def _style(name: str, tone: str, under: str, over: str) -> Style:
-    from flowctl.render.basics.tones import Tone
+    from flowctl.output.render.basics.tones import Tone
     from flowctl.tui.widgets.themes import THEMES
 
     return THEMES[name].style(Tone(tone), under, over)

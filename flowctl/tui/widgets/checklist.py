@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 
-from flowctl.render.basics.lines import Line, line
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import Line, line
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.widgets.panels import Panel
 
 

@@ -15,11 +15,11 @@ from textual.strip import Strip
 from textual.widgets import TextArea
 from textual.widgets.text_area import TextAreaTheme
 
-from flowctl.render.basics.ascii_text import to_ascii
-from flowctl.render.basics.highlighting import highlight
-from flowctl.render.basics.lines import Line, line
-from flowctl.render.basics.text_width import split
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.ascii_text import to_ascii
+from flowctl.output.render.basics.highlighting import highlight
+from flowctl.output.render.basics.lines import Line, line
+from flowctl.output.render.basics.text_width import split
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.widgets.canvas import Painter
 
 _LAST_OF_BLOCK = re.compile(r"\s*(return|raise|pass|break|continue)\b")

@@ -10,10 +10,10 @@ from textual import events
 from textual.geometry import Size
 from textual.widgets.text_area import Selection
 
-from flowctl.render.basics.boxes import box
-from flowctl.render.basics.lines import Line, Span, line, wrap_words
-from flowctl.render.basics.tones import Tone
-from flowctl.text.formatting import printable
+from flowctl.base.text.formatting import printable
+from flowctl.output.render.basics.boxes import box
+from flowctl.output.render.basics.lines import Line, Span, line, wrap_words
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.widgets.code_area import CodeArea
 from flowctl.tui.widgets.panels import Panel
 

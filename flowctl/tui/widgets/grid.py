@@ -6,10 +6,10 @@ from collections.abc import Callable, Mapping, Sequence
 
 from textual import events
 
-from flowctl.render.basics.boxes import centered
-from flowctl.render.basics.filters import EVERYTHING, Filter
-from flowctl.render.basics.lines import Line, Span
-from flowctl.render.basics.listing import (
+from flowctl.output.render.basics.boxes import centered
+from flowctl.output.render.basics.filters import EVERYTHING, Filter
+from flowctl.output.render.basics.lines import Line, Span
+from flowctl.output.render.basics.listing import (
     Board,
     ColumnSlot,
     Row,
@@ -21,8 +21,8 @@ from flowctl.render.basics.listing import (
     order_by,
     widths,
 )
-from flowctl.render.basics.text_width import pad
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.text_width import pad
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.widgets.canvas import Scrollable
 
 

@@ -6,9 +6,9 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 
-from flowctl.render.basics.lines import Line, Span, cut_off, wrap_words
-from flowctl.render.basics.text_width import split
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import Line, Span, cut_off, wrap_words
+from flowctl.output.render.basics.text_width import split
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.widgets.canvas import Scrollable
 
 

@@ -7,10 +7,10 @@ from collections.abc import Callable, Sequence
 from textual import events
 from textual.geometry import Size
 
-from flowctl.render.basics.boxes import box, with_scroll_bar
-from flowctl.render.basics.lines import Line, Span, line, wrap_words
-from flowctl.render.basics.text_width import size
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.boxes import box, with_scroll_bar
+from flowctl.output.render.basics.lines import Line, Span, line, wrap_words
+from flowctl.output.render.basics.text_width import size
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.widgets.canvas import Canvas
 from flowctl.tui.widgets.prompt import InputText
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
-from flowctl.render.basics.lines import Line, line
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import Line, line
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.widgets.canvas import Canvas
 
 

@@ -9,8 +9,15 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 
-from flowctl.render.basics.lines import Line, cut_off
-from flowctl.render.cluster.log_lines import Book, LineFilter, LogLine, Style, names_width, place_of
+from flowctl.output.render.basics.lines import Line, cut_off
+from flowctl.output.render.cluster.log_lines import (
+    Book,
+    LineFilter,
+    LogLine,
+    Style,
+    names_width,
+    place_of,
+)
 from flowctl.tui.widgets.canvas import Scrollable
 from flowctl.tui.widgets.pager import cut, highlight_matches, wrap_line
 

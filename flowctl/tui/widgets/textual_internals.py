@@ -26,7 +26,7 @@ from textual.screen import Screen
 from textual.timer import Timer
 from textual.widget import Widget
 
-from flowctl.text.formatting import harmless
+from flowctl.base.text.formatting import harmless
 
 ESCAPE = "\x1b"
 _LONGER = "[O" + ESCAPE

@@ -14,7 +14,7 @@ from rich.style import Style
 from textual.theme import Theme
 
 from flowctl.errors import InvalidInput
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.tones import Tone
 
 DEFAULT = "dark"
 

@@ -36,7 +36,7 @@ _WITH_FAILPOINTS = (
     "agentd.worker.commit.held_calls",
     "agentd.worker.commit.single_starts",
     "agentd.worker.value_transfers",
-    "flowctl.failpoints",
+    "flowctl.base.failpoints",
     "flowctl.services.queues.timers",
     "flowctl.services.queues.unrun_calls",
     "flowctl.services.values.transfers",
@@ -85,7 +85,7 @@ def _stepped_runtime(flow: Flow) -> Iterator[SteppedRuntime]:
             stack.enter_context(patch(f"{name}.os", digits))
         for name in _WITH_JITTER:
             stack.enter_context(patch(f"{name}.random", Random(f"jitter/{flow.seed}")))
-        stack.enter_context(patch("flowctl.clock.era", threads.clock.era))
+        stack.enter_context(patch("flowctl.base.clock.era", threads.clock.era))
         stack.callback(logging.disable, logging.root.manager.disable)
         logging.disable(logging.ERROR)
         yield stack.enter_context(closing(SteppedRuntime(user, shared, durations, layout)))

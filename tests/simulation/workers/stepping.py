@@ -38,7 +38,7 @@ class Clock:
         return self.seconds
 
     def era(self) -> int:
-        """Replace `flowctl.clock.era`."""
+        """Replace `flowctl.base.clock.era`."""
         return int((_START.timestamp() + self.seconds) * 1e9) >> 26
 
 
@@ -134,7 +134,7 @@ class Threads:
             self._is_atomic = False
 
     def reach(self, _failpoint: str) -> None:
-        """Replace `flowctl.failpoints.reach`."""
+        """Replace `flowctl.base.failpoints.reach`."""
         self.moves += 1
         if self._is_atomic or not self._running:
             return

@@ -10,7 +10,7 @@ from agentd.lookout import Lookout
 from agentd.machine.inputs import AssignmentsRead, Built, DatabaseUnavailable, Exited, Key, Started
 from agentd.machine.machine import Machine
 from agentd.supervisor.event_sources import Builders, ProcessEnded, QueueItem
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from tests.agent_transcript import FIRST, SITE, make_assignment
 
 

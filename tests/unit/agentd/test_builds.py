@@ -18,7 +18,7 @@ from agentd.provisioning.builds import (
     tool_environment,
     unfinished_builds,
 )
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.errors import BuildFailed
 from tests.inbox import TIMEOUT
 
@@ -73,7 +73,7 @@ def test_lock_of_a_killed_builder_is_released_and_its_files_are_removed(tmp_path
     target = tmp_path / "x"
     code = (
         "import os, sys, signal\nfrom pathlib import Path\n"
-        "from agentd.provisioning.builds import build_lock, staging_folder\nfrom flowctl.clock import SystemClock\n"
+        "from agentd.provisioning.builds import build_lock, staging_folder\nfrom flowctl.base.clock import SystemClock\n"
         f"with build_lock(Path({str(target)!r}), clock=SystemClock()), staging_folder(Path({str(target)!r})):\n"
         "    os.kill(os.getpid(), signal.SIGKILL)\n"
     )

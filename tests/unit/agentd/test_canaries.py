@@ -10,7 +10,7 @@ from agentd.machine.inputs import CanaryBuild, Key
 from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.intake.admission import Admission
 from agentd.worker.intake.canary_line import CanaryLine, is_canary_run
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.rollouts import CanarySide
 from flowctl.model.ids import RunId, new_id

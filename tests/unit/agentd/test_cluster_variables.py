@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from agentd.execution.cluster_variables import for_processor, of_agent, offered_to
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
 from flowctl.services.local.run_recipe import private_home
 

@@ -21,8 +21,8 @@ from agentd.provisioning import installers
 from agentd.provisioning.builds import BuildLog
 from agentd.provisioning.interpreters import own_interpreter
 from agentd.provisioning.packages import CodePackages
-from flowctl.clock import SystemClock
-from flowctl.config.settings import Settings, load
+from flowctl.base.clock import SystemClock
+from flowctl.base.config.settings import Settings, load
 from flowctl.errors import BuildFailed
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.placement import Assignment

@@ -370,7 +370,7 @@ def test_modules_are_imported_from_the_given_paths_not_from_flowctl(
         "    def __init__(self): self.n = 0\n"
         "    def rows(self, x): self.n += 1; return [x, self.n]\n"
         "def seen(x):\n"
-        "    for name in ('agentd', 'flowctl.clock', 'msgspec', 'machine', 'executor'):\n"
+        "    for name in ('agentd', 'flowctl.base.clock', 'msgspec', 'machine', 'executor'):\n"
         "        try: __import__(name)\n"
         "        except ImportError: continue\n"
         "        return name\n"

@@ -15,8 +15,8 @@ from agentd.worker.executors.batch_manager import BatchManager
 from agentd.worker.executors.executor import ExecutorCallbacks
 from agentd.worker.intake.batching import OpenBatch
 from flowctl import App, CallFailed, Context, LocalFlow
+from flowctl.base.clock import SystemClock
 from flowctl.client.values import payload
-from flowctl.clock import SystemClock
 from flowctl.model.calls.messages import SendOptions
 from flowctl.model.networks.limits import Batch, PartitionLimit, QueueLimits
 from flowctl.recipe.load.parse import parse

@@ -16,7 +16,7 @@ from agentd.provisioning import lfs_files
 from agentd.provisioning.allowed_sources import SourceRefused
 from agentd.provisioning.builds import BuildLog
 from agentd.provisioning.sources import fetch_code
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.services.sources.git_code import Repository as PlannedRepository

@@ -18,13 +18,13 @@ from agentd.supervisor.worker_news import WorkerNews
 from agentd.worker.agent_signs import ATTENTIVE_FOR
 from agentd.worker.assignment_watcher import REST, AssignmentWatcher
 from flowctl import __version__
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
+from flowctl.base.daemons.workers import agent_heartbeat, agent_watch_sign
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import SchedulerBeat
 from flowctl.model.ids import RunId
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.states import DeploymentStatus
-from flowctl.process.workers import agent_heartbeat, agent_watch_sign
 from flowctl.services.control import Control
 from tests import stores
 from tests.agent_transcript import make_assignment

@@ -11,7 +11,7 @@ import pytest
 from agentd.provisioning.builds import BuildLog
 from agentd.provisioning.git_urls import check_ref, check_url, passwords
 from agentd.provisioning.sources import Code, fetch_code
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.services.sources.git_code import remote_commits

@@ -23,7 +23,7 @@ from agentd.machine.daemon_actions import (
 from agentd.machine.inputs import AssignmentsRead, DatabaseUnavailable, Key
 from agentd.state_sync import POLL, StateSync, describe_agent
 from agentd.supervisor.event_sources import QueueItem
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import FlowError, NotFound, SchemaMismatch, StateUnavailable
 from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.cluster.requests import FOR_AGENTS

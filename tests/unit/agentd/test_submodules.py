@@ -11,7 +11,7 @@ import pytest
 from agentd.provisioning.builds import BuildLog
 from agentd.provisioning.git_urls import submodule_url
 from agentd.provisioning.sources import Code, fetch_code
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.flow import Source, SourceKind
 from tests.needs import SERVERS, need_program

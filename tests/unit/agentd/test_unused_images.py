@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from agentd.environments import unused_images
-from flowctl.config.settings import Settings, load
+from flowctl.base.config.settings import Settings, load
 
 HOUR = 3600.0
 

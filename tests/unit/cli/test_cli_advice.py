@@ -14,7 +14,7 @@ import typer
 from flowctl.cli.app import COMMANDS
 from flowctl.cli.frame.typer_internals import CommandLineError, error_message
 from flowctl.errors import InvalidInput
-from flowctl.render.basics.kinds import address
+from flowctl.output.render.basics.kinds import address
 from tests import advice
 from tests.command import ROOT
 

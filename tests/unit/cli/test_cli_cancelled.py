@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.services.control import open_control
 from tests import stores
 from tests.command import Command

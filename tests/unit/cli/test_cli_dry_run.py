@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from flowctl.base.config.settings import load as load_settings
 from flowctl.cli.command_list import COMMANDS
 from flowctl.cli.frame.lazy import load
-from flowctl.config.settings import load as load_settings
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.values import Value

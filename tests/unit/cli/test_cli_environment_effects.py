@@ -12,8 +12,8 @@ from hashlib import blake2s
 import pytest
 
 import flowctl
+from flowctl.base.config.settings import load
 from flowctl.cli.frame.effects import EFFECTS, Changes, Network
-from flowctl.config.settings import load
 from flowctl.model.cluster.reports import Sample
 from flowctl.services.control import open_control
 from tests import stores

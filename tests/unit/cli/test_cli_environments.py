@@ -14,11 +14,12 @@ from starlette.testclient import TestClient
 
 from agentd.execution.cluster_variables import of_environment
 from agentd.host import lasting_folders
-from flowctl import Flow, exit_codes
+from flowctl import Flow
 from flowctl.api.access import Limits
 from flowctl.api.application import application
-from flowctl.config.contexts import is_true
-from flowctl.config.settings import load
+from flowctl.base import exit_codes
+from flowctl.base.config.contexts import is_true
+from flowctl.base.config.settings import load
 from flowctl.errors import Conflict, Misconfigured, NotFound, Refused
 from flowctl.services.calls.known_access import KnownAccess
 from flowctl.services.control import open_control

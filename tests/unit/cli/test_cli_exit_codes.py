@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from flowctl import errors, exit_codes
+from flowctl import errors
+from flowctl.base import exit_codes
 
 INTERRUPTED_IMPORT = """
 import signal

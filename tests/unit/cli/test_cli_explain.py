@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from flowctl.render.basics.kinds import KINDS
+from flowctl.output.render.basics.kinds import KINDS
 from tests.command import Command
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.features.graph.views import trial_notes
 from flowctl.model.calls.call_queries import RunCount
 from flowctl.model.calls.messages import OMITTED, Failure
@@ -17,8 +17,8 @@ from flowctl.model.ids import RunId
 from flowctl.model.local_run import Trial
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords
-from flowctl.render.calls import paths
-from flowctl.render.calls.found_runs import found_runs
+from flowctl.output.render.calls import paths
+from flowctl.output.render.calls.found_runs import found_runs
 from flowctl.services.control import Control, open_control
 from flowctl.services.runs import found_runs as search
 from tests.command import Command

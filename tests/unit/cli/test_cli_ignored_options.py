@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import AgentStatus, CallStatus
 from flowctl.services.cluster import fleet

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.model.calls.messages import Failure, Payload
 from flowctl.model.ids import RunId
 from flowctl.model.states import CallStatus

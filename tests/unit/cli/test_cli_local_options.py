@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
+from flowctl.base.config.settings import load
 from flowctl.cli.commands import ui
-from flowctl.config.settings import load
 from flowctl.services.local import demo
 from tests import stores
 from tests.options.trials import Trials, open_trials

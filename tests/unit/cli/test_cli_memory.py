@@ -10,7 +10,7 @@ import pytest
 
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.output import show_whole
-from flowctl.render.basics.table import Field, Table, build
+from flowctl.output.render.basics.table import Field, Table, build
 
 PAGES, ROWS = 60, 10
 NOW = datetime(2026, 11, 5, tzinfo=UTC)

@@ -15,7 +15,7 @@ from zlib import crc32
 
 import pytest
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
 from flowctl.cli.command_list import COMMANDS
 from flowctl.cli.frame import effects, lazy
 from flowctl.cli.frame.effects import EFFECTS, Changes, Network

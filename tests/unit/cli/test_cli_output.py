@@ -8,7 +8,7 @@ import yaml
 
 from flowctl.cli.frame.flags import Color, Flags, OutputFormat
 from flowctl.cli.frame.output import colorize_status, emit, grid, show_sheet, show_table
-from flowctl.render.basics.table import Field, Sheet, build, values_table
+from flowctl.output.render.basics.table import Field, Sheet, build, values_table
 
 NOW = datetime(2026, 11, 5, tzinfo=UTC)
 FIELDS = (

@@ -14,8 +14,8 @@ import yaml
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.output import json_text, show_lines, show_pages, show_rows, show_table
 from flowctl.errors import InvalidInput
-from flowctl.render.basics.table import Field, Table, build, listing
-from flowctl.render.basics.yaml import to_yaml
+from flowctl.output.render.basics.table import Field, Table, build, listing
+from flowctl.output.render.basics.yaml import to_yaml
 
 NOW = datetime(2026, 11, 5, tzinfo=UTC)
 FIELDS = (

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.control import open_control
 from tests.command import Command

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from agentd.worker.call.emitted_events import emission
-from flowctl import exit_codes
-from flowctl.config.settings import load
+from flowctl.base import exit_codes
+from flowctl.base.config.settings import load
 from flowctl.model.calls.messages import Failure
 from flowctl.model.states import CallStatus
 from flowctl.services.control import open_control

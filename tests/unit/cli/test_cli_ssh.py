@@ -7,19 +7,20 @@ from pathlib import Path
 
 import pytest
 
-from flowctl import Flow, exit_codes
+from flowctl import Flow
+from flowctl.base import exit_codes
+from flowctl.base.config.settings import load
+from flowctl.base.system import ssh_calls
 from flowctl.cli.frame.effects import EFFECTS
 from flowctl.cli.frame.output import save
 from flowctl.cli.frame.session import read_bytes, read_text
 from flowctl.cli.ssh import client, forwarding
-from flowctl.config.settings import load
 from flowctl.errors import Misconfigured, Refused
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source, SourceKind
 from flowctl.model.networks.secret import EnvFile
 from flowctl.services.control import without_cluster
 from flowctl.services.local import run_recipe
 from flowctl.services.sources import env_files, project_code
-from flowctl.system import ssh_calls
 from tests.command import Command
 
 ADDRESS = "deploy@127.0.0.1:1"

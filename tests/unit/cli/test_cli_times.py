@@ -10,11 +10,11 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from flowctl.base.text.formatting import clock_time, time_of_day
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.flow import schedule_text
 from flowctl.model.networks.schedule import Schedule
 from flowctl.recipe.syntax.times import moment
-from flowctl.text.formatting import clock_time, time_of_day
 
 NOW = datetime(2026, 11, 5, 12, 30, tzinfo=UTC)
 ZONES = ("UTC", "America/New_York", "Europe/Berlin", "Asia/Kolkata", "Australia/Lord_Howe")

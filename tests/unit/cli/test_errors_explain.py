@@ -14,7 +14,7 @@ import pytest
 from msgspec.structs import replace
 
 from flowctl import Flow
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.model.calls.inputs import ARGUMENTS, keep
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import BYTES, Value

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from flowctl import clock
+from flowctl.base import clock
 from flowctl.cli import app as shell
 from flowctl.errors import TimedOut
 from flowctl.services.local import local, run_recipe

@@ -5,10 +5,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from flowctl.base.clock import SystemClock
+from flowctl.base.config.cluster_use import PARENT_NETWORK
 from flowctl.celery.cluster import Cluster
 from flowctl.client.applications import _Applied
-from flowctl.clock import SystemClock
-from flowctl.config.cluster_use import PARENT_NETWORK
 from flowctl.errors import InvalidInput, NotFound
 
 NETWORKS = {

@@ -14,9 +14,13 @@ from flowctl.model.calls.call_events import BATCH, Attempt, unpack
 from flowctl.model.calls.call_totals import totals_of
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.states import CallStatus
-from flowctl.render.basics.table import builtin
-from flowctl.render.calls.call_tables import calls as calls_table
-from flowctl.render.calls.call_tables import cancelled_call, describe_cancellation, failure_text
+from flowctl.output.render.basics.table import builtin
+from flowctl.output.render.calls.call_tables import calls as calls_table
+from flowctl.output.render.calls.call_tables import (
+    cancelled_call,
+    describe_cancellation,
+    failure_text,
+)
 from flowctl.services.calls import calls, cancellations, replays, run_states, unhandled_failures
 from flowctl.services.queues import queues
 from flowctl.services.runs import found_runs, run_cancellations

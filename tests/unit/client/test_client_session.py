@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.base.config.settings import load
 from flowctl.client import session
 from flowctl.client.session import ClientSession
-from flowctl.config.settings import load
 from flowctl.errors import NotFound
 from flowctl.model.networks.flow import Socket, Task
 from flowctl.services.control import Control

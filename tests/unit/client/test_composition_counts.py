@@ -8,8 +8,8 @@ from flowctl.errors import InvalidArguments, InvalidInput, Refused
 from flowctl.features.monitoring.services import flow_graphs
 from flowctl.model.calls.call_queries import CallFilter, RunCount
 from flowctl.model.calls.runs import RunStatus
-from flowctl.render.calls import paths
-from flowctl.render.calls.traces import trace_text
+from flowctl.output.render.calls import paths
+from flowctl.output.render.calls.traces import trace_text
 from flowctl.services.calls import calls, failures, replays
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.networks import networks

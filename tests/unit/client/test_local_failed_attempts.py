@@ -12,7 +12,7 @@ import pytest
 
 from flowctl import App, Context, Retry
 from flowctl.client.local_flow import LocalFlow
-from flowctl.render.calls.callpage import call_lines
+from flowctl.output.render.calls.callpage import call_lines
 from flowctl.services.calls import queued
 
 app = App("attempts")

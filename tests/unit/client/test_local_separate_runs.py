@@ -12,9 +12,9 @@ from flowctl.features.monitoring.jobs.send_learner import SendLearner
 from flowctl.model.calls.call_events import BATCH, unpack
 from flowctl.model.calls.run_folding import Unfolding
 from flowctl.model.calls.runs import RunStatus
-from flowctl.presenters.records import describe_run
-from flowctl.render.calls.callpage import call_lines
-from flowctl.render.calls.waterfall import terminal_lines
+from flowctl.output.presenters.records import describe_run
+from flowctl.output.render.calls.callpage import call_lines
+from flowctl.output.render.calls.waterfall import terminal_lines
 from flowctl.services.calls import queued
 from flowctl.services.local import started_runs
 from flowctl.services.runs import found_runs, tagged_cancellations

@@ -10,9 +10,9 @@ from pydantic import BaseModel, ConfigDict
 
 from flowctl import FileCopy, LocalFlow
 from flowctl.errors import InvalidArguments
+from flowctl.output.presenters import kinds
 from flowctl.portable.converters.conversion import converter
 from flowctl.portable.converters.scalar_types import Mismatch
-from flowctl.presenters import kinds
 from flowctl.services.calls import argument_checks, calls
 
 SOURCE = """

@@ -8,7 +8,7 @@ from flowctl import LocalFlow, parallel
 from flowctl.errors import Refused
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.states import Desired
-from flowctl.render.calls.traces import trace_text
+from flowctl.output.render.calls.traces import trace_text
 from flowctl.services.calls import calls, replays
 from flowctl.services.cluster import socket_pauses
 from flowctl.services.networks import network_edits

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from msgspec import structs
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.broker.embedded.file import pack, unpack
 from flowctl.model.calls.messages import Message, SendOptions
 from flowctl.model.calls.values import Value

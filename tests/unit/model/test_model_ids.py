@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl import clock
+from flowctl.base import clock
 from flowctl.model.calls.canvas import place_id
 from flowctl.model.ids import CallId, child_call_id, is_id, new_id
 

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import Conflict
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, SocketSpec
 from flowctl.model.networks.limits import Scale

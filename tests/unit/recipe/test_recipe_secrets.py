@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.cli.commands.explain import find
 from flowctl.errors import RecipeError
 from flowctl.model.networks.flow import ProcessorSpec

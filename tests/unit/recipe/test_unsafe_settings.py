@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 import pytest
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import RecipeError
 from flowctl.features.editor.rules.form import Setting, with_settings
 from flowctl.model.networks.flow import Join, NetworkSpec, OnFailure

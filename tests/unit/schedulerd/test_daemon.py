@@ -4,9 +4,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
+from flowctl.base.daemons.systemd import READY, WATCHDOG
 from flowctl.errors import BrokerUnavailable, Conflict, SchemaMismatch, StateUnavailable
-from flowctl.process.systemd import READY, WATCHDOG
 from flowctl.services.control import open_control
 from schedulerd.daemon import Daemon
 from schedulerd.policy import Policy

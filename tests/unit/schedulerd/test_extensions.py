@@ -3,6 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
+from flowctl.base.system.backoff import Backoff
 from flowctl.errors import RecipeError
 from flowctl.extensions import Host, Load, PlacementRequest, process
 from flowctl.extensions.kinds import CHECK, FACTS, POLICY, STRATEGY
@@ -16,7 +17,6 @@ from flowctl.recipe.changes.diff import diff
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.leader.snapshot import SnapshotReader
 from flowctl.services.networks import recipes
-from flowctl.system.backoff import Backoff
 from schedulerd.fleet import extensions
 from schedulerd.fleet.autoscale import Autoscaler
 from schedulerd.fleet.planner import Planner

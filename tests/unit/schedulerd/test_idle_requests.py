@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.config.settings import Settings
+from flowctl.base.config.settings import Settings
 from flowctl.errors import StateUnavailable
 from flowctl.services.control import Control
 from schedulerd.daemon import REQUESTS_INTERVAL, Daemon

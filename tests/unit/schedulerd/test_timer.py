@@ -59,7 +59,7 @@ def test_changing_the_system_clock_does_not_stop_timers(
             return datetime.now(tz) + cls.shift
 
     monkeypatch.setattr(base, "datetime", Calendar)
-    monkeypatch.setattr("flowctl.clock.datetime", Calendar)
+    monkeypatch.setattr("flowctl.base.clock.datetime", Calendar)
     timer = PeriodicJobs(("a",))
     calls: SimpleQueue[None] = SimpleQueue()
     timer.every(0.05, lambda: calls.put(None), thread="a")

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.contexts import Context
-from flowctl.config.settings import Settings, load
-from flowctl.config.url_files import files_in
+from flowctl.base.config.contexts import Context
+from flowctl.base.config.settings import Settings, load
+from flowctl.base.config.url_files import files_in
 from flowctl.errors import Conflict, InvalidInput
 from flowctl.services.access import account_files, contexts
 

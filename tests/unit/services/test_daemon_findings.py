@@ -11,8 +11,8 @@ from flowctl.model.cluster.hosts import SCHEDULER, Host
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import Confirmation, SchedulerBeat, WorkerBeat
 from flowctl.model.states import WorkerStatus
-from flowctl.presenters.hosts import PAGES
-from flowctl.presenters.selection import Selection
+from flowctl.output.presenters.hosts import PAGES
+from flowctl.output.presenters.selection import Selection
 from flowctl.services import operations
 from flowctl.services.control import Control
 from tests import stores

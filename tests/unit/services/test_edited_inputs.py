@@ -11,9 +11,9 @@ import pytest
 from flowctl.model.calls.inputs import ARGUMENTS, keep
 from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.values import Value
+from flowctl.output.render.calls.call_tables import body_text
 from flowctl.portable.converters.conversion import converter
 from flowctl.portable.formats.unset_marks import UNSET, unmarked
-from flowctl.render.calls.call_tables import body_text
 from flowctl.services.calls import replays
 from flowctl.services.control import Control
 from flowctl.services.queues import queues

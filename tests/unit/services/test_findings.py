@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.features.alerts.services import alerts
 from flowctl.model.cluster.placement import Create
 from flowctl.model.networks.nodes import ProcessorType

@@ -5,6 +5,7 @@ from typing import cast
 
 import pytest
 
+from flowctl.base.system.backoff import Backoff
 from flowctl.model.addresses import SocketName
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.values import Value
@@ -12,7 +13,6 @@ from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import replies
 from flowctl.services.control import Control
-from flowctl.system.backoff import Backoff
 from tests.cluster import until
 
 ANSWER = Answer(

@@ -18,8 +18,8 @@ from flowctl.model.calls.tags import Tag
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.flow import Join, PlugSpec
 from flowctl.model.states import CallStatus
+from flowctl.output.render.calls.replay_plans import plan_text
 from flowctl.portable.tasks.derived_ids import sent_id
-from flowctl.render.calls.replay_plans import plan_text
 from flowctl.services.calls import publishing, replays
 from flowctl.services.control import Control
 from flowctl.services.networks import renaming

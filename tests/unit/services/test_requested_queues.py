@@ -11,8 +11,8 @@ from typing import cast
 
 import pytest
 
+from flowctl.base.config.settings import load
 from flowctl.broker.base import Broker, QueueSpec
-from flowctl.config.settings import load
 from flowctl.errors import BrokerUnavailable, NotFound
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.cluster import queue_requests as model

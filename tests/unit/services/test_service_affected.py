@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import AffectedWork
+from flowctl.output.render.networks.changes import plan_text
 from flowctl.recipe.editing import draft as drafted
-from flowctl.render.networks.changes import plan_text
 from flowctl.services.control import Control
 from flowctl.services.editing import drafts
 from flowctl.services.networks import recipes

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from flowctl.clock import boot_id
+from flowctl.base.clock import boot_id
 from flowctl.errors import RecipeError, Refused
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.states import AgentStatus

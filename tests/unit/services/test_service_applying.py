@@ -16,7 +16,7 @@ from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.states import Desired, WorkerStatus
-from flowctl.render.networks.changes import plan_text
+from flowctl.output.render.networks.changes import plan_text
 from flowctl.services.calls import schedules
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control

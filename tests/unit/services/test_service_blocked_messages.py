@@ -14,9 +14,9 @@ from flowctl.model.networks.flow import NetworkSpec, SocketSpec
 from flowctl.model.networks.limits import QueueLimits, Rate
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import DeploymentStatus, Desired, WorkerStatus
+from flowctl.output.presenters import kinds
+from flowctl.output.presenters.selection import Selection
 from flowctl.planning.health import Health
-from flowctl.presenters import kinds
-from flowctl.presenters.selection import Selection
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.queues import queues

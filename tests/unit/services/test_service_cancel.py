@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
+from flowctl.base.config.settings import load
 from flowctl.broker.base import QueueSpec
-from flowctl.config.settings import load
 from flowctl.errors import Denied, NotFound, Refused
 from flowctl.model.calls.call_queries import CancelledCall
 from flowctl.model.calls.cancellation_keys import Recipient
@@ -17,7 +17,7 @@ from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.networks.flow import Track
 from flowctl.model.states import CallStatus
-from flowctl.render.calls.call_tables import cancelled_call, describe_cancellation
+from flowctl.output.render.calls.call_tables import cancelled_call, describe_cancellation
 from flowctl.services.calls import (
     calls,
     cancellations,

@@ -9,8 +9,9 @@ from typing import Any
 
 import pytest
 
-from flowctl import Flow, exit_codes
-from flowctl.config.settings import load
+from flowctl import Flow
+from flowctl.base import exit_codes
+from flowctl.base.config.settings import load
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.local_run import SocketInputs
 from flowctl.services.calls import calls

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from flowctl.config.contexts import Context
-from flowctl.config.settings import load
+from flowctl.base.config.contexts import Context
+from flowctl.base.config.settings import load
 from flowctl.services.access import contexts
 
 

@@ -14,8 +14,8 @@ import pytest
 from msgspec import structs
 
 from agentd.environments import build
-from flowctl.clock import boot_id
-from flowctl.config import dev_instances
+from flowctl.base.clock import boot_id
+from flowctl.base.config import dev_instances
 from flowctl.errors import BuildFailed, InvalidInput, RecipeError, Refused
 from flowctl.features.editor.rules.form import Setting, with_settings
 from flowctl.model.networks.flow import ProcessorSpec

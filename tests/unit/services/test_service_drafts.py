@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import Conflict, InvalidInput, Misconfigured, NotFound
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SourceKind
 from flowctl.recipe.editing import draft as drafted

@@ -12,7 +12,7 @@ import pytest
 
 from agentd.log_server import LogServer
 from agentd.provisioning.codefiles import LoadedRecord, read
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.cluster.requests import FOR_AGENTS, RequestKind

@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import LINE
+from flowctl.base.config.settings import LINE
 from flowctl.errors import NotFound
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.presenters import empty_listing
-from flowctl.presenters.selection import Selection
+from flowctl.output.presenters import empty_listing
+from flowctl.output.presenters.selection import Selection
 from flowctl.services.control import Control
 from flowctl.services.object_names import refuse_unknown
 from tests import screen

@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import BrokerUnavailable, NotFound
 from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.calls.messages import Gather
 from flowctl.model.networks.flow import Argument, Plug, PlugSpec, Socket, Task
 from flowctl.model.states import CallStatus
-from flowctl.presenters import kinds
+from flowctl.output.presenters import kinds
 from flowctl.services.control import Control, LazyBroker
 from flowctl.services.waits import joins
 from flowctl.state.store import open_store

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.ids import RunId
-from flowctl.presenters import kinds
-from flowctl.render.basics.kinds import KINDS
+from flowctl.output.presenters import kinds
+from flowctl.output.render.basics.kinds import KINDS
 from flowctl.services.control import Control, open_control
 from flowctl.services.runs import run_list
 from tests.stores import NOON, apply, finished_commit, migrate, shop

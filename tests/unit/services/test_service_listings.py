@@ -12,9 +12,9 @@ from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Failure
 from flowctl.model.ids import RunId
 from flowctl.model.states import CallStatus
-from flowctl.presenters import kinds
-from flowctl.presenters.selection import Selection
-from flowctl.render.basics.table import Table
+from flowctl.output.presenters import kinds
+from flowctl.output.presenters.selection import Selection
+from flowctl.output.render.basics.table import Table
 from flowctl.services import change_log
 from flowctl.services.calls import replays
 from flowctl.services.calls.replays import Choice

@@ -11,8 +11,8 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from flowctl.clock import SystemClock
-from flowctl.config.settings import load
+from flowctl.base.clock import SystemClock
+from flowctl.base.config.settings import load
 from flowctl.errors import Conflict, TimedOut
 from flowctl.services.control import open_control
 from flowctl.services.daemons import local_daemons

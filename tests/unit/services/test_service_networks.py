@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.base.config.settings import load
 from flowctl.broker.base import Broker
-from flowctl.config.settings import load
 from flowctl.errors import BrokerUnavailable
 from flowctl.services.control import LazyBroker, open_control
 from flowctl.services.networks import networks

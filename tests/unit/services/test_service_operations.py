@@ -13,7 +13,7 @@ from flowctl.errors import InvalidInput
 from flowctl.model.networks.flow import DeploymentSpec, NetworkSpec, SocketSpec
 from flowctl.model.networks.webhooks import Webhook
 from flowctl.model.states import AgentStatus, CallStatus
-from flowctl.render.basics.table import builtin
+from flowctl.output.render.basics.table import builtin
 from flowctl.services import change_log, operations
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control

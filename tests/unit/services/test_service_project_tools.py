@@ -16,12 +16,12 @@ from typing import Any
 import pytest
 
 from agentd.environments import build
+from flowctl.base.system.programs import find_uv
 from flowctl.errors import BuildFailed, Refused
 from flowctl.services.access import secret_values
 from flowctl.services.control import Control
 from flowctl.services.editing import copies
 from flowctl.services.sources import lock_checks
-from flowctl.system.programs import find_uv
 from tests.needs import need_program
 from tests.package_index import PASSWORD, USER, Indexes, digest, serving
 from tests.projects import write

@@ -22,7 +22,7 @@ from flowctl.errors import BuildFailed, InvalidInput, Refused
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.retention import Age
 from flowctl.model.networks import snapshots
-from flowctl.render.networks.changes import plan_text
+from flowctl.output.render.networks.changes import plan_text
 from flowctl.services.control import Control
 from flowctl.services.editing import copies
 from flowctl.services.networks import applying, python_flows, recipes, renaming, undo, versions

@@ -12,7 +12,7 @@ from flowctl.errors import NotFound
 from flowctl.model.calls.messages import SendOptions
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import Socket
-from flowctl.presenters import kinds
+from flowctl.output.presenters import kinds
 from flowctl.services.calls import calls, cancellations, queued
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets

@@ -15,7 +15,7 @@ from flowctl.model.networks.flow import PlugSpec, SocketSpec, Source, SourceKind
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.networks.schedule import Schedule
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
-from flowctl.render.networks.history import history, undo_status
+from flowctl.output.render.networks.history import history, undo_status
 from flowctl.services import change_log
 from flowctl.services.calls import schedules
 from flowctl.services.cluster import fleet, health, processors

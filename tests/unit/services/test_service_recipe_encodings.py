@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.base.text import texts
 from flowctl.services.networks import recipe_files
-from flowctl.text import texts
 from tests.needs import SERVERS, need_program
 from tests.unit.services.test_service_recipe_files import RECIPE, scaled_draft
 

@@ -13,7 +13,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.access import Role, Token
 from flowctl.model.networks.flow import Task
 from flowctl.model.states import Desired
-from flowctl.presenters import kinds
+from flowctl.output.presenters import kinds
 from flowctl.services import change_log
 from flowctl.services.access import tokens  # fmt: skip
 from flowctl.services.calls import calls

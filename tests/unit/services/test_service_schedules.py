@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.schedule import Schedule
 from flowctl.services.calls import schedules

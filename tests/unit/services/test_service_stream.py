@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.services.control import open_control
 from flowctl.services.records.stream import EventFilter, unknown_names
 from tests import stores

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import InvalidInput, NotFound
-from flowctl.render.networks.functions import kind, signature
+from flowctl.output.render.networks.functions import kind, signature
 from flowctl.services.networks import tasks
 
 

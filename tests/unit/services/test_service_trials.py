@@ -14,8 +14,8 @@ from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.local_run import SocketInputs, Trial
 from flowctl.model.states import CallStatus
+from flowctl.output.render.calls.trials import call_tree
 from flowctl.recipe.load.parse import parse
-from flowctl.render.calls.trials import call_tree
 from flowctl.services.calls import calls
 from flowctl.services.local import run_recipe, trials
 from flowctl.services.networks import sockets

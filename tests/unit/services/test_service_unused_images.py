@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from agentd.log_server import LogServer
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.cluster.requests import FOR_AGENTS, ImageQuery, Request, RequestKind
 from flowctl.model.states import Desired

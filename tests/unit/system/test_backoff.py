@@ -1,6 +1,6 @@
 import pytest
 
-from flowctl.system.backoff import Backoff
+from flowctl.base.system.backoff import Backoff
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.system.files import open_atomically, write_atomically
+from flowctl.base.system.files import open_atomically, write_atomically
 
 
 def test_a_full_disk_leaves_the_old_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

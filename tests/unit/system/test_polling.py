@@ -1,8 +1,8 @@
 import threading
 
-from flowctl.clock import SystemClock
-from flowctl.system.backoff import Backoff
-from flowctl.system.polling import poll
+from flowctl.base.clock import SystemClock
+from flowctl.base.system.backoff import Backoff
+from flowctl.base.system.polling import poll
 
 
 class SimulatedTime(threading.Event, SystemClock):

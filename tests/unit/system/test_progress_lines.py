@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from flowctl.system.progress_lines import ProgressLines
+from flowctl.base.system.progress_lines import ProgressLines
 
 
 def written(changes_until: int, end: int, delay: float = 0.0) -> list[int]:

@@ -2,7 +2,7 @@ import select
 import threading
 from contextlib import closing
 
-from flowctl.system.waker import Waker
+from flowctl.base.system.waker import Waker
 
 
 def is_readable(waker: Waker, timeout: float = 0.0) -> bool:

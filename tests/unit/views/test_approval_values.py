@@ -12,7 +12,7 @@ from flowctl.cli.frame.output import grid
 from flowctl.model.calls.approvals import Approval
 from flowctl.model.calls.tags import Tag
 from flowctl.model.calls.values import BYTES, Value
-from flowctl.render.calls.approvals import approvals, preview_lines, value_text
+from flowctl.output.render.calls.approvals import approvals, preview_lines, value_text
 from tests.stores import NOON
 
 

@@ -2,8 +2,8 @@
 
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.values import HIDDEN, Value
-from flowctl.render.calls.call_tables import messages
-from flowctl.render.calls.messagepage import message_lines
+from flowctl.output.render.calls.call_tables import messages
+from flowctl.output.render.calls.messagepage import message_lines
 from tests.stores import NOON
 
 

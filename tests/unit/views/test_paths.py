@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from flowctl.model.calls.runs import OpenCalls, RunStatus
 from flowctl.model.states import CallStatus
-from flowctl.render.calls.paths import hops, whole
+from flowctl.output.render.calls.paths import hops, whole
 from tests import stores
 
 

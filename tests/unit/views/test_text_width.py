@@ -3,9 +3,9 @@
 import pytest
 from rich.cells import cell_len
 
-from flowctl.render.basics import text_width
-from flowctl.render.basics.lines import changes, cut_off, line, wrap_words
-from flowctl.render.basics.listing import elide
+from flowctl.output.render.basics import text_width
+from flowctl.output.render.basics.lines import changes, cut_off, line, wrap_words
+from flowctl.output.render.basics.listing import elide
 from flowctl.tui.widgets import pager
 
 

@@ -2,8 +2,8 @@
 
 from typing import Any
 
+from flowctl.output.render.networks.changes import changed_lines, diff_text, plan_text
 from flowctl.recipe.changes.diff import Changes, diff
-from flowctl.render.networks.changes import changed_lines, diff_text, plan_text
 from flowctl.services.networks import recipes
 
 CODE = "def total(order):\n    return 100 / order\n"

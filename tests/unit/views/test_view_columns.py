@@ -8,9 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flowctl.errors import InvalidInput
-from flowctl.render.basics.columns import Pick, by_value, only, pick_columns, sort_table
-from flowctl.render.basics.context_lines import ContextFilter
-from flowctl.render.basics.table import Field, build
+from flowctl.output.render.basics.columns import Pick, by_value, only, pick_columns, sort_table
+from flowctl.output.render.basics.context_lines import ContextFilter
+from flowctl.output.render.basics.table import Field, build
 
 NOW = datetime(2026, 11, 5, tzinfo=UTC)
 FIELDS = (

@@ -2,7 +2,7 @@
 
 import pytest
 
-from flowctl.render.basics.filters import parse
+from flowctl.output.render.basics.filters import parse
 
 ROW = {
     "name": "parse", "status": "running", "ready": 1204, "memory": 300 * 2**20, "duration": 1.5,

@@ -4,7 +4,7 @@ import pytest
 
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.naming import nearest
-from flowctl.render.basics.kinds import KINDS, address, kind_of
+from flowctl.output.render.basics.kinds import KINDS, address, kind_of
 
 
 @pytest.mark.parametrize(

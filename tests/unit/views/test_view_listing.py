@@ -1,8 +1,8 @@
 """Listings: identity, order, room, and where the cursor goes."""
 
-from flowctl.render.basics.filters import parse
-from flowctl.render.basics.lines import Line, Span, changes, line
-from flowctl.render.basics.listing import (
+from flowctl.output.render.basics.filters import parse
+from flowctl.output.render.basics.lines import Line, Span, changes, line
+from flowctl.output.render.basics.listing import (
     Board,
     Row,
     SortOrder,
@@ -14,8 +14,8 @@ from flowctl.render.basics.listing import (
     next_order,
     widths,
 )
-from flowctl.render.basics.table import Column, Table
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.table import Column, Table
+from flowctl.output.render.basics.tones import Tone
 
 COLUMNS = (
     Column("NAME", key="name"), Column("NETWORK", key="network"), Column("CPUS", right=True, key="cpus"),

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 from flowctl.model.calls.canvas import BOUND
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.values import Value
-from flowctl.render.basics import message_bodies
-from flowctl.render.calls.call_tables import body_text, body_value
+from flowctl.output.render.basics import message_bodies
+from flowctl.output.render.calls.call_tables import body_text, body_value
 
 
 def test_docstring_examples_pass() -> None:

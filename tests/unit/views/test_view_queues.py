@@ -1,7 +1,7 @@
 from datetime import UTC, datetime
 
 from flowctl.model.summaries import QueueRow
-from flowctl.render.networks.flow_tables import queues
+from flowctl.output.render.networks.flow_tables import queues
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 

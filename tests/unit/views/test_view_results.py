@@ -1,6 +1,6 @@
 """What functions returned, as a person reads it."""
 
-from flowctl.render.basics.results import result_text, rows_of
+from flowctl.output.render.basics.results import result_text, rows_of
 
 
 def test_rows_become_a_table() -> None:

@@ -7,11 +7,11 @@ from msgspec.structs import replace
 
 from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.output_filters import shape_table
+from flowctl.output.render.basics.table import to_document
+from flowctl.output.render.cluster import fleet
+from flowctl.output.render.networks import changes, flow_tables
 from flowctl.recipe.changes.diff import diff
 from flowctl.recipe.load.parse import parse
-from flowctl.render.basics.table import to_document
-from flowctl.render.cluster import fleet
-from flowctl.render.networks import changes, flow_tables
 from tests import fleets
 
 AGENTS = fleet.agents([fleets.agent("h1", slots=4), fleets.agent("h2", slots=8)], fleets.START)

@@ -11,7 +11,7 @@ from agentd.worker.applications.celery.hidden_retries import hidden_like
 from agentd.worker.applications.interface import Application, RequestHandler
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import Denied, Refused, StateDenied
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.hidden_inputs import is_hidden_by_sender

@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Raw, structs
 
 from agentd.worker.call.sent_calls import Send
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.model.calls.values import Value
 from flowctl.portable.celery.hidden_arguments import STAND_IN
 from flowctl.portable.celery.messages import CELERY

@@ -1,6 +1,6 @@
 """The event loop on which pika runs: one thread at a time handles events, timers and calls.
 
-The *turn* is the permission to use the loop and its connections (`flowctl/process/turns.py`). The
+The *turn* is the permission to use the loop and its connections (`base/system/turns.py`). The
 thread of the loop lends it while it waits for events. Other threads then send their messages
 themselves, which is faster than waking the loop.
 """
@@ -16,9 +16,9 @@ from functools import partial
 from heapq import heapify, heappop, heappush
 from itertools import count
 
-from flowctl.clock import SystemClock
-from flowctl.process.turns import Turn
-from flowctl.system.waker import Waker
+from flowctl.base.clock import SystemClock
+from flowctl.base.system.turns import Turn
+from flowctl.base.system.waker import Waker
 
 LONGEST = 5.0
 """Maximum seconds of one wait for events."""

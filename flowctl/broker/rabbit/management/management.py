@@ -14,19 +14,19 @@ from urllib.parse import quote, unquote, urlencode, urlsplit
 
 from msgspec import Struct
 
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.config.addresses import nodes_of
+from flowctl.base.text.environments import is_pattern
 from flowctl.broker.rabbit.address import tls_context
 from flowctl.broker.rabbit.arguments import UNTRUSTED, network_exchange, socket_exchange
 from flowctl.broker.rabbit.management.permissions import RESERVED, permissions_of, queues_of
 from flowctl.broker.rabbit.management.policies import QueuePolicy, policy_of
-from flowctl.config.addresses import nodes_of
 from flowctl.errors import BrokerDenied, BrokerUnavailable, Conflict, InvalidInput, NotFound
 from flowctl.model.addresses import queue_prefix
 from flowctl.model.cluster.access import Account, Role
 from flowctl.model.cluster.servers import BrokerNode
 from flowctl.portable.formats import json_values
 from flowctl.portable.http_requests import http_exchange
-from flowctl.text.environments import is_pattern
 
 PORTS = {"amqp": ("http", 15672), "amqps": ("https", 15671)}
 TIMEOUT = 20.0

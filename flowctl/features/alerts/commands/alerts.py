@@ -6,7 +6,8 @@ from typing import Annotated
 
 import typer
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
+from flowctl.base.text.formatting import plural
 from flowctl.cli.frame.lazy import ListGroup, command_app
 from flowctl.cli.frame.output import emit, print_message, show_done, show_table
 from flowctl.cli.frame.parameters import Watch
@@ -17,9 +18,8 @@ from flowctl.features.alerts.services import alerts as service
 from flowctl.features.alerts.services import stored_channels
 from flowctl.features.alerts.text.alerts import channel_results
 from flowctl.features.alerts.text.alerts import rules as rules_view
-from flowctl.presenters import kinds
+from flowctl.output.presenters import kinds
 from flowctl.services.object_names import refuse_unknown
-from flowctl.text.formatting import plural
 
 app = command_app(cls=ListGroup)
 

@@ -23,8 +23,10 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from flowctl import decoding
-from flowctl.config.addresses import nodes_of
+from flowctl.base import decoding
+from flowctl.base.config.addresses import nodes_of
+from flowctl.base.daemons.time_scale import scaled
+from flowctl.base.system.files import write_atomically
 from flowctl.errors import FlowError, Misconfigured, SchemaMismatch
 from flowctl.features.alerts.rules.alert_rules import DEFAULTS, rules_of
 from flowctl.features.alerts.rules.alerts import Key, Subject, judge
@@ -32,9 +34,7 @@ from flowctl.features.alerts.services import channel_sources
 from flowctl.features.alerts.services.channel_sources import ChannelSource
 from flowctl.model.cluster.alerts import Alert, AlertChange, Alerting, Rule, StoredChannel
 from flowctl.model.ids import derived_id
-from flowctl.process.time_scale import scaled
 from flowctl.services.control import Control
-from flowctl.system.files import write_atomically
 
 if TYPE_CHECKING:
     from flowctl.features.alerts.services.alert_channels import Channel

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from flowctl.features.alerts.services import alerts, stored_channels
 from flowctl.features.alerts.text import alerts as alert_views
-from flowctl.presenters.selection import Page, Selection
-from flowctl.render.basics.table import Sheet, Table
-from flowctl.render.networks import flow_tables as flow_views
+from flowctl.output.presenters.selection import Page, Selection
+from flowctl.output.render.basics.table import Sheet, Table
+from flowctl.output.render.networks import flow_tables as flow_views
 from flowctl.services.control import Control
 
 

@@ -18,14 +18,14 @@ from typing import Any
 
 from msgspec import structs
 
-from flowctl.config import toml_source
-from flowctl.config.toml_source import Written
+from flowctl.base.config import toml_source
+from flowctl.base.config.toml_source import Written
+from flowctl.base.text.formatting import count, duration, number_of, plural, size
 from flowctl.model.addresses import address_of, queue_prefix
 from flowctl.model.cluster.alerts import METRICS, Rule
 from flowctl.model.cluster.backups import OVERDUE
 from flowctl.model.networks.naming import nearest
 from flowctl.planning.findings import WAITING
-from flowctl.text.formatting import count, duration, number_of, plural, size
 
 FILE = "alerts.toml"
 SEVERITIES = ("warning", "critical")

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from flowctl.base.text.formatting import first_of
 from flowctl.model.cluster.alerts import StoredChannel
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Scheduler
-from flowctl.text.formatting import first_of
 
 CHECK = "alerts"
 _SET = "flowctl alerts set-channel NAME"

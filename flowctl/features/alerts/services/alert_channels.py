@@ -18,7 +18,8 @@ from urllib.parse import SplitResult, unquote
 
 import msgspec
 
-from flowctl.config.adaptor_urls import split_url
+from flowctl.base.config.adaptor_urls import split_url
+from flowctl.base.system.polling import poll
 from flowctl.errors import Misconfigured, NotFound, TimedOut
 from flowctl.features.alerts.rules.alert_rules import SEVERITIES
 from flowctl.features.alerts.services.alert_messages import AlertMessage, chat_text
@@ -33,7 +34,6 @@ from flowctl.portable.tasks.durations import to_seconds
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
-from flowctl.system.polling import poll
 
 _HTTP_TIMEOUT = 15.0
 _CALL_TIMEOUT = 30.0

@@ -8,10 +8,10 @@ from datetime import UTC, datetime
 
 from msgspec import Struct
 
+from flowctl.base.text.formatting import age, first_of, one_line, plural, printable
 from flowctl.model.addresses import address_of, queue_prefix
 from flowctl.model.cluster.alerts import Alert, AlertChange
 from flowctl.services.access.redaction import Redactor
-from flowctl.text.formatting import age, first_of, one_line, plural, printable
 
 _LONGEST_LINE = 300
 _LONGEST_SUBJECT = 150

@@ -7,13 +7,13 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from flowctl.config.adaptor_urls import redact_url, secrets_in
+from flowctl.base.config.adaptor_urls import redact_url, secrets_in
+from flowctl.base.system import entry_points
+from flowctl.base.text.formatting import one_line, printable
 from flowctl.errors import FlowError, Misconfigured, Refused
 from flowctl.model.cluster.alerts import StoredChannel
 from flowctl.services.access import secret_keys
 from flowctl.services.control import Control
-from flowctl.system import entry_points
-from flowctl.text.formatting import one_line, printable
 
 if TYPE_CHECKING:
     from flowctl.features.alerts.services.alert_channels import Channel

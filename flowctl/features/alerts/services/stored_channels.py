@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from msgspec import structs
 
-from flowctl.config.adaptor_urls import redact_url
+from flowctl.base.config.adaptor_urls import redact_url
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.features.alerts.services import channel_sources
 from flowctl.model.cluster.alerts import CHANNEL_NETWORK, StoredChannel, channel_secret_name

@@ -17,7 +17,7 @@ import msgspec
 from msgspec import structs
 from peewee import SQL
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import NotFound, Refused
 from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.alerts import CHANGE, Alert, AlertChange, StoredChannel

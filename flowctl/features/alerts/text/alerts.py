@@ -6,9 +6,9 @@ from datetime import datetime
 from functools import partial
 from typing import Any
 
+from flowctl.base.text.formatting import NOTHING, age, duration
 from flowctl.features.alerts.rules.alert_rules import limit_text
-from flowctl.render.basics.table import Field, attributes, build
-from flowctl.text.formatting import NOTHING, age, duration
+from flowctl.output.render.basics.table import Field, attributes, build
 
 ALERTS = (
     Field("severity"),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from flowctl.model.cluster.alerts import subject
-from flowctl.render.basics.listing import Row
+from flowctl.output.render.basics.listing import Row
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target
 

@@ -11,21 +11,21 @@ from typing import Annotated, BinaryIO
 
 import typer
 
+from flowctl.base.clock import SystemClock
+from flowctl.base.config.settings import redact
+from flowctl.base.system.files import open_atomically
+from flowctl.base.text import texts
+from flowctl.base.text.formatting import plural, size
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_sheet
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.progress import Progressing
 from flowctl.cli.frame.session import Session, session_of
-from flowctl.clock import SystemClock
-from flowctl.config.settings import redact
 from flowctl.errors import InvalidInput
 from flowctl.features.backup.services import backups
 from flowctl.features.backup.text import backups as view
 from flowctl.services.control import open_control
 from flowctl.services.maintenance import missing_credentials
-from flowctl.system.files import open_atomically
-from flowctl.text import texts
-from flowctl.text.formatting import plural, size
 
 app = command_app()
 recover_app = command_app()

@@ -30,6 +30,8 @@ from typing import Any, BinaryIO
 from msgspec import Struct, structs
 
 from flowctl import __version__
+from flowctl.base.text import texts
+from flowctl.base.text.formatting import first_of, plural, size
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import InvalidInput, Refused, Unavailable
 from flowctl.features.backup.services.received_messages import WorkerSurvey
@@ -48,8 +50,6 @@ from flowctl.state.backup.dumps import Loaded
 from flowctl.state.db import catalogue
 from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.requests.sent_messages import LEASE
-from flowctl.text import texts
-from flowctl.text.formatting import first_of, plural, size
 
 QUIET_PERIOD = 3.0
 """Seconds after which a received call is recorded as running, or is back in its queue."""

@@ -12,9 +12,9 @@ from typing import TypeVar
 import msgspec
 from msgspec import Struct
 
-from flowctl import decoding
-from flowctl.config import encryption
-from flowctl.config.settings import Settings
+from flowctl.base import decoding
+from flowctl.base.config import encryption
+from flowctl.base.config.settings import Settings
 from flowctl.errors import Refused
 from flowctl.features.backup.services.logins import Login
 from flowctl.services.access import secret_keys

@@ -9,7 +9,9 @@ from pathlib import Path
 
 from msgspec import DecodeError, Struct
 
-from flowctl.config import passwords
+from flowctl.base.config import passwords
+from flowctl.base.system.files import open_atomically
+from flowctl.base.text.formatting import size
 from flowctl.errors import FlowError, Unavailable
 from flowctl.features.backup.rules import file_names
 from flowctl.features.backup.services import backups, credentials, logins
@@ -17,8 +19,6 @@ from flowctl.features.backup.services.backup_buckets import BackupBucket
 from flowctl.features.backup.services.logins import Login
 from flowctl.services.access import secret_keys
 from flowctl.services.control import Control
-from flowctl.system.files import open_atomically
-from flowctl.text.formatting import size
 
 _RESERVE = 2**30
 """Bytes that a backup leaves free: on a full disk, tasks fail and servers stop."""

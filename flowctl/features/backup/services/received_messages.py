@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 
+from flowctl.base.text.formatting import plural
 from flowctl.errors import TimedOut
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.received_messages import ReceivedReport
@@ -23,7 +24,6 @@ from flowctl.services.control import Control
 from flowctl.services.daemon_requests import OpenRequest
 from flowctl.services.waiting import ConditionState, until
 from flowctl.state.requests.sent_messages import LEASE
-from flowctl.text.formatting import plural
 
 ANSWER = 120.0
 """Seconds to wait for workers; longer than a worker that died with its agent counts as running."""

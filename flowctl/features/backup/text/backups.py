@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from flowctl.render.basics.table import Sheet
-from flowctl.text.formatting import plural
+from flowctl.base.text.formatting import plural
+from flowctl.output.render.basics.table import Sheet
 
 
 def sheet(

@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from flowctl.base.text.formatting import first_of
 from flowctl.cli.commands.networks import await_network
 from flowctl.cli.frame.completion import complete_network, complete_processor
 from flowctl.cli.frame.kinds import KindGroup
@@ -14,12 +15,11 @@ from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Timeout, Wait
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.model.addresses import address_of
+from flowctl.output.render.basics.table import builtin
 from flowctl.recipe.syntax.times import seconds
-from flowctl.render.basics.table import builtin
 from flowctl.services.cluster import health
 from flowctl.services.editing import copies
 from flowctl.services.editing.copies import Copied
-from flowctl.text.formatting import first_of
 
 app = command_app(cls=KindGroup)
 

@@ -16,8 +16,8 @@ from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import InvalidInput, RecipeError
-from flowctl.render.basics.kinds import address
-from flowctl.render.networks.changes import plan_document, plan_text
+from flowctl.output.render.basics.kinds import address
+from flowctl.output.render.networks.changes import plan_document, plan_text
 from flowctl.services.control import Control
 from flowctl.services.editing import editing
 from flowctl.services.editing.editor import edit_text

@@ -12,8 +12,8 @@ from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_sheet, show_table
 from flowctl.cli.frame.parameters import Timeout, Wait, Yes
 from flowctl.cli.frame.session import Session, session_of
+from flowctl.output.render.networks import library as view
 from flowctl.recipe.syntax.times import seconds
-from flowctl.render.networks import library as view
 from flowctl.services.editing import library
 from flowctl.services.networks import recipes
 from flowctl.services.object_names import the_network

@@ -10,6 +10,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import chain, count
 
+from flowctl.base.text.formatting import one_line
 from flowctl.errors import FlowError, InvalidInput
 from flowctl.features.editor.rules.form import Setting, path_of
 from flowctl.features.editor.views.library import LibraryView
@@ -20,12 +21,11 @@ from flowctl.features.graph.drawing.cursor import Item
 from flowctl.model.addresses import split_name
 from flowctl.model.networks.library import LibraryEntry
 from flowctl.model.networks.nodes import ProcessorType
-from flowctl.render.basics.lines import line
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import line
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.editing import library
 from flowctl.services.networks import networks
-from flowctl.text.formatting import one_line
 from flowctl.tui.commands.helping import Option, filter_options
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.screen_protocols import PartScreen

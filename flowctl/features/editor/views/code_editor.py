@@ -14,7 +14,8 @@ from functools import partial
 
 from msgspec import structs
 
-from flowctl.config.settings import redact
+from flowctl.base.config.settings import redact
+from flowctl.base.text.formatting import printable
 from flowctl.errors import Refused
 from flowctl.features.editor.services import code_files
 from flowctl.features.editor.views.network_editor import NetworkEditor
@@ -22,14 +23,14 @@ from flowctl.features.editor.views.processor_editor import ProcessorEditor, code
 from flowctl.model.addresses import processor_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.networks.flow import ProcessorSpec, Socket, SourceKind
+from flowctl.output.render.basics.lines import EMPTY, Line, line, wrap_words
+from flowctl.output.render.basics.tones import Tone
+from flowctl.output.render.calls.call_tables import failure_text
+from flowctl.output.render.calls.trials import failures
+from flowctl.output.render.networks.changes import changed_lines, with_tone
 from flowctl.recipe.editing.draft_edits import with_processor
 from flowctl.recipe.load.nodes import is_without_code
 from flowctl.recipe.syntax.functions import SyntaxProblem, functions
-from flowctl.render.basics.lines import EMPTY, Line, line, wrap_words
-from flowctl.render.basics.tones import Tone
-from flowctl.render.calls.call_tables import failure_text
-from flowctl.render.calls.trials import failures
-from flowctl.render.networks.changes import changed_lines, with_tone
 from flowctl.services.calls import failing_lines
 from flowctl.services.control import Control
 from flowctl.services.editing import editing
@@ -37,7 +38,6 @@ from flowctl.services.local import project_lines
 from flowctl.services.local.project_lines import ProjectLine
 from flowctl.services.networks import sockets
 from flowctl.services.networks.recipe_files import FileChange
-from flowctl.text.formatting import printable
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.commands.editing import ObjectEditor, open_editor
 from flowctl.tui.commands.helping import Option, filter_options

@@ -6,15 +6,15 @@ from collections.abc import Sequence
 from datetime import timedelta
 from threading import Event
 
+from flowctl.base.text.formatting import printable
 from flowctl.errors import FlowError
+from flowctl.output.render.basics.lines import Line, line
+from flowctl.output.render.basics.tones import Tone
+from flowctl.output.render.networks.comparisons import comparison_lines
 from flowctl.recipe.editing.draft import Draft
-from flowctl.render.basics.lines import Line, line
-from flowctl.render.basics.tones import Tone
-from flowctl.render.networks.comparisons import comparison_lines
 from flowctl.services.control import Control
 from flowctl.services.editing import drafts
 from flowctl.services.local import comparisons
-from flowctl.text.formatting import printable
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.panels import TextSheet

@@ -8,18 +8,18 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import FlowError, InvalidInput, NotFound, Refused
 from flowctl.features.editor.views.network_editor import NetworkEditor, check_name
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.model.addresses import socket_name, split_name
 from flowctl.model.networks.flow import NetworkSpec
+from flowctl.output.render.basics.tones import Tone
 from flowctl.recipe.changes.copies import free_names, with_copies
 from flowctl.recipe.editing import draft as drafted
 from flowctl.recipe.editing.draft import Draft
-from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.networks import recipes
-from flowctl.text.formatting import first_of, plural
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.prompt import Question

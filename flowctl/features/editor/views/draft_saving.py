@@ -6,11 +6,11 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-from flowctl.config.paths import expand
+from flowctl.base.config.paths import expand
 from flowctl.errors import FlowError, InvalidInput
+from flowctl.output.render.basics.tones import Tone
+from flowctl.output.render.networks.changes import with_tone
 from flowctl.recipe.editing.draft import Draft
-from flowctl.render.basics.tones import Tone
-from flowctl.render.networks.changes import with_tone
 from flowctl.services.networks import recipe_files, recipes
 from flowctl.services.networks.recipe_files import DIFFS, FileChange
 from flowctl.services.networks.recipes import Recipe

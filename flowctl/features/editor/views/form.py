@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
+from flowctl.base.text.formatting import one_line
 from flowctl.errors import FlowError
 from flowctl.features.editor.rules.form import Field
 from flowctl.features.editor.rules.form_document import Path
 from flowctl.features.editor.rules.form_text import quote, unquote
-from flowctl.render.basics.lines import Line, cut_off, line, wrap_words
-from flowctl.render.basics.tones import Tone
-from flowctl.text.formatting import one_line
+from flowctl.output.render.basics.lines import Line, cut_off, line, wrap_words
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.widgets.panels import Panel
 from flowctl.tui.widgets.prompt import InputText
 

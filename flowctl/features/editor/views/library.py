@@ -6,9 +6,9 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from flowctl.model.networks.library import LibraryEntry
-from flowctl.render.basics.lines import Line, wrap_words
-from flowctl.render.basics.listing import board
-from flowctl.render.networks import library as shown
+from flowctl.output.render.basics.lines import Line, wrap_words
+from flowctl.output.render.basics.listing import board
+from flowctl.output.render.networks import library as shown
 from flowctl.services.control import Control
 from flowctl.services.editing import library
 from flowctl.services.networks import networks

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import partial
 
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import Refused
 from flowctl.features.editor.views.draft_copies import selection
 from flowctl.features.editor.views.network_editor import NetworkEditor, check_name
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.control import Control
 from flowctl.services.editing import library
-from flowctl.text.formatting import first_of
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.prompt import Question

@@ -17,7 +17,7 @@ from flowctl.model.addresses import address_of
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.networks.flow import NetworkSpec
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets

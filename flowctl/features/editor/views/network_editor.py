@@ -16,25 +16,25 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import FlowError, InvalidInput, NotFound, RecipeError, Refused
 from flowctl.features.editor.views import draft_saving
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.views import drafted_graph
 from flowctl.features.graph.views.graph import Graph
 from flowctl.model.networks.flow import NetworkSpec
+from flowctl.output.render.basics.lines import Line, line
+from flowctl.output.render.basics.tones import Tone
+from flowctl.output.render.calls.trials import failures
 from flowctl.recipe.editing import draft as drafted
 from flowctl.recipe.editing.draft import Draft
 from flowctl.recipe.editing.draft_edits import names_of, with_new_name
 from flowctl.recipe.syntax.scalars import NAME
-from flowctl.render.basics.lines import Line, line
-from flowctl.render.basics.tones import Tone
-from flowctl.render.calls.trials import failures
 from flowctl.services.control import Control
 from flowctl.services.editing import drafts
 from flowctl.services.networks import network_edits, networks, recipe_files, recipes
 from flowctl.services.networks.network_edits import Edit
 from flowctl.services.networks.recipes import Plan
-from flowctl.text.formatting import first_of
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.core.background_reads import Link
 from flowctl.tui.core.confirmation import sentence

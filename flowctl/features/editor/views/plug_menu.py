@@ -13,9 +13,9 @@ from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.views import drafted_graph
 from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec
+from flowctl.output.render.basics.lines import Line, Span, line
+from flowctl.output.render.basics.tones import Tone
 from flowctl.recipe.load.arguments import function_of, join_arguments
-from flowctl.render.basics.lines import Line, Span, line
-from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.networks import embedded_recipes, recipes
 from flowctl.tui.commands.helping import Option, filter_options

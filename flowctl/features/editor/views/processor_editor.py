@@ -16,7 +16,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
-from flowctl.config.paths import expand
+from flowctl.base.config.paths import expand
 from flowctl.errors import Conflict, FlowError, InvalidInput
 from flowctl.features.editor.rules.form_text import parse_value
 from flowctl.features.editor.views.network_editor import NetworkEditor, check_name
@@ -24,10 +24,10 @@ from flowctl.features.graph.drawing.cursor import Item
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import ProcessorSpec, SocketSpec, Source, SourceKind
 from flowctl.model.networks.nodes import ProcessorType
+from flowctl.output.render.basics.tones import Tone
 from flowctl.recipe.editing.draft_edits import callable_functions, with_functions, with_processor
 from flowctl.recipe.syntax import scalars
 from flowctl.recipe.syntax.functions import Function, SyntaxProblem
-from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.editing import drafts
 from flowctl.services.sources.git_code import Repository

@@ -13,9 +13,9 @@ from functools import partial
 from flowctl.errors import FlowError, Refused
 from flowctl.features.editor.rules.plug_ends import PlugEnds
 from flowctl.model.networks.flow import NetworkSpec
+from flowctl.output.render.basics.lines import line
+from flowctl.output.render.basics.tones import Tone
 from flowctl.recipe.editing.draft_edits import sockets_of
-from flowctl.render.basics.lines import line
-from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.networks import embedded_recipes
 from flowctl.tui.commands.helping import Option, filter_options

@@ -27,11 +27,11 @@ from flowctl.model.addresses import SocketName, address_of, processor_of, socket
 from flowctl.model.calls.messages import Payload
 from flowctl.model.local_run import SocketInputs, Trial
 from flowctl.model.networks.flow import NetworkSpec
+from flowctl.output.render.basics.lines import Line, line
+from flowctl.output.render.basics.tones import Tone, tone_of
+from flowctl.output.render.calls.call_tables import body_text
+from flowctl.output.render.calls.trials import call_tree, failures
 from flowctl.recipe.editing.draft_edits import sockets_of
-from flowctl.render.basics.lines import Line, line
-from flowctl.render.basics.tones import Tone, tone_of
-from flowctl.render.calls.call_tables import body_text
-from flowctl.render.calls.trials import call_tree, failures
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.local import trials

@@ -15,6 +15,8 @@ from typing import Annotated, Any
 
 import typer
 
+from flowctl.base.system.polling import poll
+from flowctl.base.text.formatting import age, clock_time, harmless
 from flowctl.cli.frame.completion import complete_network, complete_processor
 from flowctl.cli.frame.flags import Flags, colorful
 from flowctl.cli.frame.lazy import command_app
@@ -35,13 +37,11 @@ from flowctl.features.monitoring.services import flow_graphs
 from flowctl.features.monitoring.services.card_numbers import CardMeter
 from flowctl.features.monitoring.services.flow_graphs import GraphSelection, Reading
 from flowctl.model.networks.flow import Topology
+from flowctl.output.render.basics.table import VERSION
 from flowctl.recipe.syntax.times import moment as parsed_time
-from flowctl.render.basics.table import VERSION
 from flowctl.services import object_names
 from flowctl.services.control import Control
 from flowctl.services.networks import networks
-from flowctl.system.polling import poll
-from flowctl.text.formatting import age, clock_time, harmless
 
 app = command_app()
 _PAUSE = 1.0

@@ -14,6 +14,9 @@ from operator import not_
 from typing import NamedTuple
 from unicodedata import category, east_asian_width
 
+from flowctl.base.text.braille import line_masks
+from flowctl.base.text.formatting import duration
+from flowctl.base.text.short_numbers import amount, rate
 from flowctl.features.graph.drawing.labels import cut, first_fit, span
 from flowctl.features.monitoring.rules.bottleneck import BUSY
 from flowctl.features.monitoring.rules.live import SILENT, STALLED, ProcessorLive
@@ -21,9 +24,6 @@ from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.waits import JOIN, Wait
 from flowctl.model.cluster.evidence import Side, Sides
 from flowctl.model.cluster.rollouts import RolloutState
-from flowctl.text.braille import line_masks
-from flowctl.text.formatting import duration
-from flowctl.text.short_numbers import amount, rate
 
 _HEADROOM = 1.15
 """The top of a chart in relation to its greatest value.

@@ -7,10 +7,10 @@ from typing import Any
 
 from msgspec import structs
 
+from flowctl.base.text.formatting import printable
 from flowctl.features.monitoring.rules.build import Edge, Graph, Vertex
 from flowctl.features.monitoring.rules.live import Overlay, ProcessorLive
 from flowctl.model.synonyms import by_stored_name
-from flowctl.text.formatting import printable
 
 
 def dot(graph: Graph) -> str:

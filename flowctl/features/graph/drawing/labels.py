@@ -10,12 +10,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from enum import StrEnum
 
+from flowctl.base.text.braille import PLAIN_LINE
+from flowctl.base.text.formatting import duration
+from flowctl.base.text.short_numbers import amount, rate
 from flowctl.features.monitoring.rules.build import DELAY, Graph
 from flowctl.features.monitoring.rules.live import PlugLive
 from flowctl.model.summaries import Trend
-from flowctl.text.braille import PLAIN_LINE
-from flowctl.text.formatting import duration
-from flowctl.text.short_numbers import amount, rate
 
 
 class Level(StrEnum):

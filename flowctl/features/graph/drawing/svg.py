@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from html import escape
 
+from flowctl.base.text.formatting import printable
 from flowctl.features.graph.drawing.frames import Frame
 from flowctl.features.graph.drawing.layout import Box, Orient, Point, Wire
 from flowctl.features.graph.drawing.picture import Drawing, texts
 from flowctl.features.graph.drawing.renderer import TextSlot
 from flowctl.features.monitoring.rules.build import Edge
 from flowctl.features.monitoring.rules.live import Overlay
-from flowctl.text.formatting import printable
 
 CELL, LINE = 8, 18
 """Pixels of a cell: its width and its height."""

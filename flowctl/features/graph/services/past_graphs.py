@@ -14,6 +14,7 @@ from functools import cached_property
 
 from msgspec import structs
 
+from flowctl.base.text.formatting import clock_time, duration
 from flowctl.broker.base import Depth
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.features.monitoring.rules.live import Overlay, ProcessorLive, with_state
@@ -42,7 +43,6 @@ from flowctl.model.states import Desired, ProcessorStatus
 from flowctl.services.control import Control
 from flowctl.services.networks import versions
 from flowctl.services.records import retention
-from flowctl.text.formatting import clock_time, duration
 
 _PAGE = 500
 _REQUESTED = {

@@ -12,6 +12,7 @@ from typing import TypeVar
 
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import one_line
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.networks.flow import (
@@ -25,12 +26,11 @@ from flowctl.model.networks.flow import (
 )
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.networks.topology import topology_of
+from flowctl.output.render.basics.lines import Line, Span, line
+from flowctl.output.render.basics.tones import Tone
 from flowctl.recipe.changes.change_text import SIGNS
 from flowctl.recipe.changes.diff import Action
 from flowctl.recipe.editing.draft import Draft, DraftEdit, summarize_counts
-from flowctl.render.basics.lines import Line, Span, line
-from flowctl.render.basics.tones import Tone
-from flowctl.text.formatting import one_line
 
 R = TypeVar("R", Processor, Socket, Plug)
 _MARKS: dict[Action, tuple[str, Tone]] = {

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
+from flowctl.base.text.formatting import plural
 from flowctl.errors import FlowError
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.views import drafted_graph, trial_notes
@@ -21,14 +22,13 @@ from flowctl.features.monitoring.rules.live import Overlay
 from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.local_run import Trial
 from flowctl.model.networks.flow import NetworkSpec, Topology
+from flowctl.output.render.basics.lines import Span, line
+from flowctl.output.render.basics.text_width import size
+from flowctl.output.render.basics.tones import Tone
 from flowctl.recipe.editing.draft import Draft
 from flowctl.recipe.load.arguments import unfed_arguments
-from flowctl.render.basics.lines import Span, line
-from flowctl.render.basics.text_width import size
-from flowctl.render.basics.tones import Tone
 from flowctl.services.editing import drafts
 from flowctl.services.networks import recipes
-from flowctl.text.formatting import plural
 from flowctl.tui.core.bars import hints_within
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.targets import Target

@@ -11,6 +11,8 @@ from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
+from flowctl.base.text.formatting import one_line, plural
+from flowctl.base.text.short_numbers import amount, rate
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.views import drafted_graph
 from flowctl.features.graph.views.drafted_view import NetworkSnapshot
@@ -33,13 +35,11 @@ from flowctl.model.addresses import (
 )
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.naming import with_queue
+from flowctl.output.render.basics.lines import Span
+from flowctl.output.render.basics.tones import Tone
 from flowctl.portable.tasks.application_names import is_for_other_tasks
-from flowctl.render.basics.lines import Span
-from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.networks import networks, recipe_files, recipes
-from flowctl.text.formatting import one_line, plural
-from flowctl.text.short_numbers import amount, rate
 from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.targets import Target, line

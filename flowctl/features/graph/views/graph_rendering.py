@@ -25,8 +25,8 @@ from flowctl.features.graph.drawing.renderer import TextSlot, pad
 from flowctl.features.monitoring.rules.build import Edge
 from flowctl.features.monitoring.rules.live import Overlay, PlugLive, ProcessorLive
 from flowctl.model.summaries import Trend
-from flowctl.render.basics.lines import Line, Span
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import Line, Span
+from flowctl.output.render.basics.tones import Tone
 
 HEAVY = str.maketrans("─┄╌│┆╎╭╮╰╯├┬┤┴[]", "━┅╍┃┇╏┏┓┗┛┠┯┨┷▐▌")
 """The characters of the selected line or card."""

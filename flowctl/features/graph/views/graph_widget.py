@@ -20,8 +20,8 @@ from flowctl.features.graph.drawing.minimap import Minimap, minimap
 from flowctl.features.graph.views.graph_rendering import Scene, compose, inset, overlap
 from flowctl.features.graph.views.graph_zoom import RenderedGraph, Zoom, rows_needed
 from flowctl.features.monitoring.rules.live import Overlay
-from flowctl.render.basics.lines import EMPTY, Line, Span, join_cells
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import EMPTY, Line, Span, join_cells
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.widgets.canvas import Scrollable
 
 _MAP = (24, 6)

@@ -23,7 +23,7 @@ from flowctl.features.monitoring.rules.live import ProcessorLive
 from flowctl.features.monitoring.services.flow_graphs import Reading
 from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.networks.flow import Processor, Topology
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view import View

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from flowctl.base.text.formatting import one_line, printable
+from flowctl.base.text.short_numbers import amount, rate
 from flowctl.features.graph.drawing.cards import state
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.drawing.labels import span
@@ -19,10 +21,8 @@ from flowctl.features.monitoring.rules.live import Overlay, PlugLive, ProcessorL
 from flowctl.features.monitoring.services.flow_graphs import Reading
 from flowctl.model.addresses import has_network
 from flowctl.model.summaries import Trend
-from flowctl.render.basics.lines import Span
-from flowctl.render.basics.tones import Tone
-from flowctl.text.formatting import one_line, printable
-from flowctl.text.short_numbers import amount, rate
+from flowctl.output.render.basics.lines import Span
+from flowctl.output.render.basics.tones import Tone
 
 _WAYS = {Trend.GROWING: " ▲", Trend.SHRINKING: " ▼", Trend.STEADY: ""}
 

@@ -16,9 +16,9 @@ from textual.timer import Timer
 from flowctl.features.graph.drawing.cursor import Side
 from flowctl.features.graph.views.drafted_view import DraftedView
 from flowctl.features.graph.views.selection_panels import SelectionPanels
-from flowctl.render.basics.boxes import centered
-from flowctl.render.basics.lines import Line, Span
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.boxes import centered
+from flowctl.output.render.basics.lines import Line, Span
+from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.dashboard import Dashboard, Sheet, Tile, columns, rows
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewPlace

@@ -7,17 +7,17 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 
+from flowctl.base.text.formatting import age, clock_time
 from flowctl.errors import FlowError, InvalidInput
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.services import past_graphs
 from flowctl.features.graph.views.graphview import GraphSnapshot, GraphView, sketch_graph
 from flowctl.features.graph.views.legend import about, problems
 from flowctl.model.addresses import has_socket
+from flowctl.output.render.basics.lines import Span
+from flowctl.output.render.basics.tones import Tone
 from flowctl.recipe.syntax.times import moment
-from flowctl.render.basics.lines import Span
-from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.text.formatting import age, clock_time
 from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.confirmation import sentence

@@ -20,9 +20,9 @@ from flowctl.features.graph.views.legend import title_of
 from flowctl.features.monitoring.rules.build import Graph
 from flowctl.features.monitoring.rules.live import Overlay
 from flowctl.features.monitoring.services.flow_graphs import Reading, gathering_sockets, group_by
-from flowctl.render.basics.lines import Span
-from flowctl.render.basics.tones import Tone
-from flowctl.render.calls.paths import Hop, hops, whole
+from flowctl.output.render.basics.lines import Span
+from flowctl.output.render.basics.tones import Tone
+from flowctl.output.render.calls.paths import Hop, hops, whole
 from flowctl.services.control import Control
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.background_reads import Read

@@ -15,6 +15,7 @@ from math import isclose
 
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import duration, printable
 from flowctl.features.graph.views import drafted_graph, trial_notes
 from flowctl.features.graph.views.drafted_view import DraftedView
 from flowctl.features.graph.views.state_panel import Keys, Selected, hint_lines, retry_hint
@@ -27,20 +28,19 @@ from flowctl.model.calls.waits import JOIN
 from flowctl.model.cluster.charts import Chart
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.networks.flow import Topology
-from flowctl.render.basics import charts
-from flowctl.render.basics.boxes import centered
-from flowctl.render.basics.highlighting import highlight
-from flowctl.render.basics.lines import EMPTY, Line, Span, line, wrap_words
-from flowctl.render.basics.tones import Tone
-from flowctl.render.calls.activity import call_lines, failure_lines
-from flowctl.render.cluster.log_lines import Book, Style, names_width
+from flowctl.output.render.basics import charts
+from flowctl.output.render.basics.boxes import centered
+from flowctl.output.render.basics.highlighting import highlight
+from flowctl.output.render.basics.lines import EMPTY, Line, Span, line, wrap_words
+from flowctl.output.render.basics.tones import Tone
+from flowctl.output.render.calls.activity import call_lines, failure_lines
+from flowctl.output.render.cluster.log_lines import Book, Style, names_width
 from flowctl.services.calls import activity, failures
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.services.logs.logs import Filter
 from flowctl.services.logs.remote_logs import MergedLogs
 from flowctl.services.records.tagged_lines import poll_with_tags
-from flowctl.text.formatting import duration, printable
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.explanations import Explanations, ShownError
 from flowctl.tui.core.targets import Target

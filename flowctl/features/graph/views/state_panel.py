@@ -14,6 +14,8 @@ from datetime import datetime
 from functools import cached_property
 from typing import NamedTuple
 
+from flowctl.base.text.formatting import duration, one_line, plural, printable, time_of_day
+from flowctl.base.text.short_numbers import rate
 from flowctl.features.graph.drawing import cards
 from flowctl.features.graph.drawing.labels import span
 from flowctl.features.monitoring.rules.bottleneck import Limit
@@ -39,12 +41,10 @@ from flowctl.model.networks.flow import (
     schedule_text,
 )
 from flowctl.model.summaries import Activity, Trend
+from flowctl.output.render.basics.boxes import beside, fit
+from flowctl.output.render.basics.lines import EMPTY, Line, Span, line, wrap_words
+from flowctl.output.render.basics.tones import Tone
 from flowctl.planning import socket_state
-from flowctl.render.basics.boxes import beside, fit
-from flowctl.render.basics.lines import EMPTY, Line, Span, line, wrap_words
-from flowctl.render.basics.tones import Tone
-from flowctl.text.formatting import duration, one_line, plural, printable, time_of_day
-from flowctl.text.short_numbers import rate
 from flowctl.tui.core.targets import Target
 
 Keys = Callable[[str], str]

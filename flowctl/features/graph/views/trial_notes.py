@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import one_line, plural, printable
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.model.addresses import processor_of
 from flowctl.model.calls.calls import Result
@@ -19,11 +20,10 @@ from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.local_run import Trial
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords
-from flowctl.render.basics.lines import Span
-from flowctl.render.basics.tones import Tone
-from flowctl.render.calls.call_tables import body_text, failure_text
-from flowctl.render.calls.trials import count_calls, failures
-from flowctl.text.formatting import one_line, plural, printable
+from flowctl.output.render.basics.lines import Span
+from flowctl.output.render.basics.tones import Tone
+from flowctl.output.render.calls.call_tables import body_text, failure_text
+from flowctl.output.render.calls.trials import count_calls, failures
 
 Records = Sequence[CallRecords]
 

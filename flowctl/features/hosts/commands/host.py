@@ -9,14 +9,14 @@ from typing import Annotated
 
 import typer
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
+from flowctl.base.clock import SystemClock
 from flowctl.cli.commands.users import check_new
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.management import Management, management_address
 from flowctl.cli.frame.output import print_message, show_table
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
-from flowctl.clock import SystemClock
 from flowctl.errors import StateUnavailable
 from flowctl.features.hosts.commands import host_install as install_command
 from flowctl.features.hosts.commands import host_recover, host_upgrade

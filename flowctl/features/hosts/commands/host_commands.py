@@ -12,11 +12,11 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
+from flowctl.base.clock import SystemClock
+from flowctl.base.config.paths import expand
 from flowctl.cli.frame.output import print_message, show_table
 from flowctl.cli.frame.session import Session, session_of
-from flowctl.clock import SystemClock
-from flowctl.config.paths import expand
 from flowctl.errors import Refused
 from flowctl.features.hosts.commands.host_completion import complete_host
 from flowctl.features.hosts.commands.host_progress import HostProgress

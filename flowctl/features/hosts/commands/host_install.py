@@ -12,11 +12,12 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
+from flowctl.base.config.settings import load
+from flowctl.base.text.formatting import first_of
 from flowctl.cli.frame.output import print_message
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.cli.frame.streams import write_stderr
-from flowctl.config.settings import load
 from flowctl.errors import FlowError, InvalidInput, Unavailable
 from flowctl.features.hosts.commands import host_commands, servers_option
 from flowctl.features.hosts.commands.host_commands import Hosts, Key, Path
@@ -35,7 +36,6 @@ from flowctl.features.hosts.services.servers.servers_hosts import ServersHosts
 from flowctl.model.cluster.labels import check_labels
 from flowctl.model.synonyms import option
 from flowctl.services.values import bucket_clients, buckets
-from flowctl.text.formatting import first_of
 
 EXAMPLES = (
     "flowctl host install host1 host2 host3 --servers host1\n"

@@ -7,9 +7,9 @@ import sys
 import threading
 from collections.abc import Iterable
 
+from flowctl.base.text.formatting import first_of
 from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.output import print_message
-from flowctl.text.formatting import first_of
 
 _CLEAR = "\r\x1b[K"
 

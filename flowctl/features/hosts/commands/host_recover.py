@@ -11,10 +11,10 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
+from flowctl.base.config.paths import expand
 from flowctl.cli.frame.output import print_message
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
-from flowctl.config.paths import expand
 from flowctl.errors import Denied, InvalidInput
 from flowctl.features.backup.services import credentials
 from flowctl.features.hosts.commands import host_commands, servers_option

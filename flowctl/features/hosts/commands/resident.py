@@ -11,10 +11,10 @@ from typing import Annotated
 
 import typer
 
+from flowctl.base.clock import SystemClock
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, json_line
 from flowctl.cli.frame.session import read_stdin, session_of
-from flowctl.clock import SystemClock
 from flowctl.features.backup.services import nightly
 from flowctl.features.backup.services.nightly import BackupJob
 from flowctl.features.hosts.rules import host_install

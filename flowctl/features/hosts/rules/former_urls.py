@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator, Sequence
 
-from flowctl.text.formatting import first_of
+from flowctl.base.text.formatting import first_of
 
 _MOST_NAMED = 20
 

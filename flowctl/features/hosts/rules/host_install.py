@@ -25,9 +25,9 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from flowctl import decoding
-from flowctl.config import installed_cluster, url_files
-from flowctl.config.addresses import with_login
+from flowctl.base import decoding
+from flowctl.base.config import installed_cluster, url_files
+from flowctl.base.config.addresses import with_login
 from flowctl.errors import InvalidInput, Refused
 
 LEAST = (3, 11)

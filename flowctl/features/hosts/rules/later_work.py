@@ -8,7 +8,7 @@ from datetime import datetime
 
 from msgspec import Struct
 
-from flowctl.text.formatting import first_of, harmless, plural
+from flowctl.base.text.formatting import first_of, harmless, plural
 
 SERVICE_LOGS = "/var/log/flowctl/workers"
 USER_LOGS = "home/logs/workers"

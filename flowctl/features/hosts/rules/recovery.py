@@ -8,11 +8,11 @@ from enum import Enum, auto
 
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import age, plural
 from flowctl.errors import Refused
 from flowctl.features.hosts.rules.servers import changes
 from flowctl.features.hosts.rules.servers.configuration import AMQP_PORT, POSTGRES_PORT
 from flowctl.features.hosts.rules.servers.facts import ServersFacts
-from flowctl.text.formatting import age, plural
 
 
 class HostFate(Enum):

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import FlowError
 from flowctl.features.hosts.rules import host_install as plans
 from flowctl.features.hosts.rules.host_install import HostConfig, HostFacts
@@ -24,7 +25,6 @@ from flowctl.features.hosts.services.host_install import Report, examine
 from flowctl.features.hosts.services.ssh import Shell
 from flowctl.services.access import accounts
 from flowctl.services.control import Control
-from flowctl.text.formatting import first_of
 
 _PREPARE = 'see "Prepare the servers" in docs/guides/accounts.md'
 

@@ -14,12 +14,12 @@ from contextlib import contextmanager, suppress
 import msgspec
 from msgspec.structs import asdict, replace
 
-from flowctl import decoding
-from flowctl.config.settings import Settings
+from flowctl.base import decoding
+from flowctl.base.config.settings import Settings
+from flowctl.base.system.files import write_atomically
 from flowctl.errors import Denied, FlowError, InvalidInput
 from flowctl.model.cluster.hosts import SCHEDULER, Host
 from flowctl.services.control import Control
-from flowctl.system.files import write_atomically
 
 FILE = "hosts.json"
 INTERRUPTED = "it was interrupted, or is still running"

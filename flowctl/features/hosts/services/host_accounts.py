@@ -14,8 +14,8 @@ from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from hashlib import sha256
 
-from flowctl.config import passwords
-from flowctl.config.addresses import with_login
+from flowctl.base.config import passwords
+from flowctl.base.config.addresses import with_login
 from flowctl.errors import Conflict, Denied, FlowError, Unavailable
 from flowctl.features.hosts.rules.host_install import DaemonUrls, HostConfig
 from flowctl.features.hosts.services import host_logins

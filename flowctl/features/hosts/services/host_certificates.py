@@ -11,7 +11,7 @@ from __future__ import annotations
 from hashlib import sha256
 from pathlib import Path
 
-from flowctl.config.url_files import NamedFile, files_in, with_files
+from flowctl.base.config.url_files import NamedFile, files_in, with_files
 from flowctl.errors import Misconfigured
 from flowctl.features.hosts.rules.host_install import CERTIFICATES, HostConfig, HostFacts, copy_name
 from flowctl.features.hosts.services.ssh import Shell

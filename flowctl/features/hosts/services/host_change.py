@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 import msgspec
 
-from flowctl import failpoints
+from flowctl.base import failpoints
 from flowctl.errors import FlowError, Refused
 from flowctl.features.hosts.rules import host_install as plans
 from flowctl.features.hosts.rules.host_install import HostConfig, HostFacts

@@ -25,22 +25,22 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from flowctl import decoding
-from flowctl.clock import Clock
-from flowctl.config import credentials, passwords
-from flowctl.config.credentials import SECRET_KEYS, SERVERS, STORE
-from flowctl.config.settings import Settings, load
-from flowctl.config.url_files import files_in
+from flowctl.base import decoding
+from flowctl.base.clock import Clock
+from flowctl.base.config import credentials, passwords
+from flowctl.base.config.credentials import SECRET_KEYS, SERVERS, STORE
+from flowctl.base.config.settings import Settings, load
+from flowctl.base.config.url_files import files_in
+from flowctl.base.daemons.workers import running_workers
+from flowctl.base.system.files import write_atomically
+from flowctl.base.system.processes import command_lines, kill_tree
 from flowctl.errors import Refused
 from flowctl.features.hosts.rules import host_install
 from flowctl.features.hosts.rules.host_install import HostConfig
 from flowctl.features.hosts.services import host_launcher, host_logins, systemd_units
 from flowctl.features.hosts.services.host_logins import HostFiles, PasswordAnswer, PasswordRequest
-from flowctl.process.workers import running_workers
 from flowctl.services import waiting
 from flowctl.services.daemons import local_daemons
-from flowctl.system.files import write_atomically
-from flowctl.system.processes import command_lines, kill_tree
 
 KEPT = tuple(Path(f"/var/{place}/flowctl") for place in ("lib", "cache", "log"))
 """The directories that the daemons write to under systemd."""

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from flowctl.config import toml_source
-from flowctl.config.settings import Settings
-from flowctl.config.toml_source import Written
+from flowctl.base.config import toml_source
+from flowctl.base.config.settings import Settings
+from flowctl.base.config.toml_source import Written
 from flowctl.errors import NotFound
 from flowctl.features.hosts.services import addresses
 from flowctl.model.networks.naming import nearest

@@ -18,8 +18,9 @@ from urllib.parse import parse_qs, urlsplit
 
 import msgspec
 
-from flowctl.config.addresses import nodes_of
-from flowctl.config.settings import Settings, redact
+from flowctl.base.config.addresses import nodes_of
+from flowctl.base.config.settings import Settings, redact
+from flowctl.base.text.formatting import plural
 from flowctl.errors import FlowError, NotFound, Refused, TimedOut
 from flowctl.features.hosts.rules import host_install
 from flowctl.features.hosts.rules.host_install import HostConfig, HostFacts
@@ -35,7 +36,6 @@ from flowctl.model.states import GONE
 from flowctl.services import waiting
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
-from flowctl.text.formatting import plural
 
 AT_ONCE = 50
 """Hosts that are served at the same time."""

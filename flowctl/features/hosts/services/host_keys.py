@@ -6,7 +6,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
-from flowctl.config.credentials import SECRET_KEYS, STORE
+from flowctl.base.config.credentials import SECRET_KEYS, STORE
 from flowctl.errors import FlowError, Malformed
 from flowctl.features.hosts.rules import host_install as plans
 from flowctl.features.hosts.services import addresses, host_access, host_install
@@ -53,7 +53,7 @@ def _by_id(text: str) -> dict[str, str]:
 
     Start-up files of a shell may have printed other words.
     """
-    from flowctl.config import encryption  # loads slowly
+    from flowctl.base.config import encryption  # loads slowly
 
     keys = {}
     for word in text.split():

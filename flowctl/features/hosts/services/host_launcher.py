@@ -1,6 +1,6 @@
 """Puts `flowctl` into the PATH of this machine, and lets its administrators use the cluster.
 
-These functions run on the host. `flowctl.config.installed_cluster` is the other side.
+These functions run on the host. `flowctl.base.config.installed_cluster` is the other side.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ import os
 import shutil
 from pathlib import Path
 
-from flowctl.config.installed_cluster import CURRENT, GROUP
+from flowctl.base.config.installed_cluster import CURRENT, GROUP
 from flowctl.features.hosts.rules.host_install import ROOT_PATH, USER_PATH
 from flowctl.features.hosts.services import systemd_units
 

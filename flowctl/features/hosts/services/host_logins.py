@@ -1,7 +1,7 @@
 """The steps of `flowctl host passwd` that run on a host, over SSH. No process is restarted.
 
 The URLs in `order.json` and in the credential files are for daemons that start later. Running ones,
-and their workers, read `flowctl.config.passwords`.
+and their workers, read `flowctl.base.config.passwords`.
 
 A *login* is a user at a server, such as `amqp://me@mq:5672`. The *order* is the content of
 `order.json`.
@@ -20,12 +20,12 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from flowctl import decoding
-from flowctl.config import passwords
-from flowctl.config.credentials import SERVERS, read_secret
+from flowctl.base import decoding
+from flowctl.base.config import passwords
+from flowctl.base.config.credentials import SERVERS, read_secret
+from flowctl.base.system.files import open_atomically
 from flowctl.errors import Refused
 from flowctl.features.hosts.rules.host_install import ORDER, HostConfig
-from flowctl.system.files import open_atomically
 
 
 class PasswordStep(StrEnum):

@@ -14,7 +14,7 @@ hosts store their passwords, so each run chooses new ones.
 So after any step, every process has a password that its server accepts. The next run finds the
 passwords of an interrupted one on this machine, and repeats all steps with them.
 
-A *login* is a user at a server, such as `amqp://me@mq:5672`. `flowctl.config.passwords` stores the
+A *login* is a user at a server, such as `amqp://me@mq:5672`. `base.config.passwords` stores the
 passwords of each; it has more than one only while a change is incomplete.
 """
 
@@ -32,11 +32,12 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from flowctl import failpoints
-from flowctl.config import passwords, toml_source
-from flowctl.config.addresses import with_login
-from flowctl.config.credentials import SERVERS, read_secret
-from flowctl.config.settings import Settings, known_contexts
+from flowctl.base import failpoints
+from flowctl.base.config import passwords, toml_source
+from flowctl.base.config.addresses import with_login
+from flowctl.base.config.credentials import SERVERS, read_secret
+from flowctl.base.config.settings import Settings, known_contexts
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import BrokerDenied, Conflict, Denied, FlowError, Refused, StateDenied
 from flowctl.features.hosts.rules import host_install as plans
 from flowctl.features.hosts.services import host_accounts, host_install, host_logins
@@ -53,7 +54,6 @@ from flowctl.services import change_log
 from flowctl.services.access import accounts, contexts
 from flowctl.services.control import Control
 from flowctl.services.daemons import local_daemons
-from flowctl.text.formatting import first_of, plural
 
 if TYPE_CHECKING:
     from flowctl.broker.rabbit.management.management import RabbitAccounts
@@ -431,7 +431,7 @@ def _has_password(url: str) -> bool:
 def update_settings(settings: Settings, environ: Mapping[str, str]) -> Iterator[str]:
     """Write changed passwords into the files from which this user's URLs come; yield what was done.
 
-    Where that is impossible, `flowctl.config.passwords` continues to replace the old ones.
+    Where that is impossible, `flowctl.base.config.passwords` continues to replace the old ones.
     """
     renew = partial(passwords.renew_url, settings.paths.passwords)
     variables = {f"FLOWCTL_{name.upper()}" for name in SERVERS}

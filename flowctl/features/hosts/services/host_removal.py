@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flowctl.config.credentials import SECRET_KEYS, STORE
+from flowctl.base.config.credentials import SECRET_KEYS, STORE
 from flowctl.errors import Refused
 from flowctl.features.hosts.rules import host_install as plans
 from flowctl.features.hosts.rules.host_install import HostFacts

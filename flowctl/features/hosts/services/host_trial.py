@@ -15,8 +15,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from flowctl.config import passwords
-from flowctl.config.credentials import SERVERS, STORE
+from flowctl.base.config import passwords
+from flowctl.base.config.credentials import SERVERS, STORE
 from flowctl.errors import FlowError, Refused
 from flowctl.features.hosts.rules import host_install
 from flowctl.features.hosts.rules.host_install import DaemonUrls, HostConfig

@@ -13,6 +13,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 
+from flowctl.base.system.backoff import Backoff
+from flowctl.base.system.polling import poll
+from flowctl.base.text.formatting import duration, one_line, printable
 from flowctl.errors import TimedOut
 from flowctl.features.hosts.rules.host_install import ROOT_PATH, USER_PATH
 from flowctl.features.hosts.services import host_access, host_install
@@ -21,9 +24,6 @@ from flowctl.features.hosts.services.host_install import HostOutcome
 from flowctl.features.hosts.services.ssh import Shell
 from flowctl.model.ids import new_id
 from flowctl.services.control import current_user
-from flowctl.system.backoff import Backoff
-from flowctl.system.polling import poll
-from flowctl.text.formatting import duration, one_line, printable
 
 TURN_TIMEOUT = 3600.0
 """Seconds for which a command waits for its turn."""

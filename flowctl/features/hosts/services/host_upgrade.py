@@ -20,6 +20,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
 from flowctl import __version__
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import FlowError
 from flowctl.features.hosts.rules import host_install as plans
 from flowctl.features.hosts.rules.host_install import HostFacts
@@ -40,7 +41,6 @@ from flowctl.model.states import GONE, STARTED, AgentStatus, Desired
 from flowctl.services import waiting
 from flowctl.services.control import Control
 from flowctl.services.networks import environment_plans
-from flowctl.text.formatting import first_of, plural
 
 _HEALTHY = frozenset({AgentStatus.RUNNING, AgentStatus.DRAINING})
 _DATABASE = "database"
@@ -48,7 +48,7 @@ _CLUSTER = "cluster"
 """These two replace the name of a host in reports."""
 _OTHER_WORKERS = """
 import sys
-from flowctl.process.workers import running_workers
+from flowctl.base.daemons.workers import running_workers
 print([worker.pid for worker in running_workers() if sys.argv[1] not in worker.python.split("/")])
 """
 

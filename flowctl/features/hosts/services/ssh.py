@@ -22,6 +22,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import IO, Any, NoReturn
 
+from flowctl.base.system.backoff import Backoff
+from flowctl.base.system.polling import poll
 from flowctl.errors import (
     Denied,
     FlowError,
@@ -31,8 +33,6 @@ from flowctl.errors import (
     TimedOut,
     Unavailable,
 )
-from flowctl.system.backoff import Backoff
-from flowctl.system.polling import poll
 
 CONNECT_TIMEOUT = 20.0
 """Seconds for a host to accept the login."""

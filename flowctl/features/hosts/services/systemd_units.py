@@ -13,8 +13,8 @@ from pathlib import Path
 
 from msgspec import Struct
 
-from flowctl import decoding
-from flowctl.config import credentials, toml_source
+from flowctl.base import decoding
+from flowctl.base.config import credentials, toml_source
 from flowctl.errors import Denied, InvalidInput, Refused
 from flowctl.features.hosts.services import subordinate_ids
 from flowctl.services.daemons.distribution import REINSTALL

@@ -9,13 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Sequence
 
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.fleet import Deployment, Worker
 from flowctl.model.states import GONE, HALTED, SERVING, DeploymentStatus, WorkerStatus
 from flowctl.services import waiting
 from flowctl.services.cluster import running_calls
 from flowctl.services.control import Control
-from flowctl.text.formatting import first_of, plural
 
 ERROR_GRACE = 15.0
 """Seconds for which a deployment may be in error: its agent tries again."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from flowctl.render.basics.table import Field, attributes, build, short
+from flowctl.output.render.basics.table import Field, attributes, build, short
 
 OUTCOMES = (
     Field("host"),

@@ -6,6 +6,7 @@ import shutil
 import sys
 from collections.abc import Iterator, Sequence
 
+from flowctl.base.text.formatting import harmless
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.output import emit, show_lines, show_object, show_rows
 from flowctl.cli.frame.streams import is_utf8
@@ -15,12 +16,11 @@ from flowctl.features.monitoring.services import chart_pages, metrics
 from flowctl.features.monitoring.text import stats
 from flowctl.model.addresses import split_name
 from flowctl.model.cluster.charts import CHARTS
+from flowctl.output.render.basics.kinds import kind_of
+from flowctl.output.render.basics.table import Document, builtin
 from flowctl.recipe.syntax.times import moment
-from flowctl.render.basics.kinds import kind_of
-from flowctl.render.basics.table import Document, builtin
 from flowctl.services.control import Control
 from flowctl.services.networks import pages
-from flowctl.text.formatting import harmless
 
 _FRAMES = str.maketrans("╭╮╰╯─│…µ", "++++-|~u")
 

@@ -6,7 +6,8 @@ from typing import Annotated
 
 import typer
 
-from flowctl import exit_codes
+from flowctl.base import exit_codes
+from flowctl.base.text.formatting import age, harmless, plural
 from flowctl.cli.frame.completion import complete_task_or_processor
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
@@ -18,15 +19,14 @@ from flowctl.features.monitoring.services import doctor, status
 from flowctl.features.monitoring.services.status import Status
 from flowctl.features.monitoring.services.why import why as find_why
 from flowctl.model.addresses import address_of
-from flowctl.presenters import wording
-from flowctl.render.basics.table import to_document
-from flowctl.render.cluster import fleet as fleet_views
-from flowctl.render.cluster.health import findings, reasons
-from flowctl.render.networks import flow_tables as flow_views
+from flowctl.output.presenters import wording
+from flowctl.output.render.basics.table import to_document
+from flowctl.output.render.cluster import fleet as fleet_views
+from flowctl.output.render.cluster.health import findings, reasons
+from flowctl.output.render.networks import flow_tables as flow_views
 from flowctl.services.cluster import reserved
 from flowctl.services.control import Control, open_control
 from flowctl.services.object_names import refuse_unknown
-from flowctl.text.formatting import age, harmless, plural
 
 status_app = command_app()
 why_app = command_app()

@@ -29,9 +29,9 @@ from flowctl.features.monitoring.services import queue_rates, resource_usage
 from flowctl.features.monitoring.text.queue_rates import levels
 from flowctl.features.monitoring.text.top import loads
 from flowctl.model.summaries import QueueRates
-from flowctl.presenters import wording
-from flowctl.render.basics.columns import sort_table
-from flowctl.render.basics.table import Table
+from flowctl.output.presenters import wording
+from flowctl.output.render.basics.columns import sort_table
+from flowctl.output.render.basics.table import Table
 from flowctl.services.control import Control
 from flowctl.services.object_names import refuse_unknown
 

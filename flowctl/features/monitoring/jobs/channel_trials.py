@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import threading
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import FlowError
 from flowctl.features.alerts.services.alerts import TEST_TIMEOUT
 from flowctl.features.monitoring.jobs.event_adaptors import Adaptors, AlertAdaptor

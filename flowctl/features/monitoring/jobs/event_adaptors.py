@@ -18,8 +18,10 @@ from functools import partial
 from math import inf
 from typing import TYPE_CHECKING, Any
 
+from flowctl.base.failpoints import reach
+from flowctl.base.system import entry_points
+from flowctl.base.system.backoff import Backoff
 from flowctl.errors import Conflict, FlowError, Misconfigured, Unavailable
-from flowctl.failpoints import reach
 from flowctl.features.alerts.services import channel_sources
 from flowctl.features.alerts.services.channel_sources import FOR_ALERTS, GROUP, ChannelSource
 from flowctl.features.monitoring.jobs import event_sinks, otlp
@@ -30,8 +32,6 @@ from flowctl.model.ids import derived_id, new_id
 from flowctl.services.control import Control
 from flowctl.services.records import stream
 from flowctl.services.records.stream import EventFilter
-from flowctl.system import entry_points
-from flowctl.system.backoff import Backoff
 
 if TYPE_CHECKING:
     from flowctl.features.alerts.services.alert_channels import Channel

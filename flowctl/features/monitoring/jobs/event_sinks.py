@@ -10,9 +10,9 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from flowctl.base.system.backoff import Backoff
+from flowctl.base.system.polling import poll
 from flowctl.errors import Misconfigured, Unavailable
-from flowctl.system.backoff import Backoff
-from flowctl.system.polling import poll
 
 _TIMEOUT = (3.05, 10.0)
 """Seconds to connect, and between two bytes of the answer."""

@@ -19,7 +19,7 @@ from urllib.parse import unquote, urlsplit
 
 import msgspec
 
-from flowctl.config import tls
+from flowctl.base.config import tls
 from flowctl.errors import Unavailable
 from flowctl.features.monitoring.jobs.event_sinks import reason_of
 from flowctl.model.states import CallStatus

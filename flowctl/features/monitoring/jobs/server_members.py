@@ -6,13 +6,13 @@ import logging
 from collections.abc import Iterable, Iterator, Sequence
 from math import inf
 
+from flowctl.base.daemons.time_scale import scaled
 from flowctl.features.alerts.rules.alerts import Subject
 from flowctl.features.monitoring.rules import server_findings
 from flowctl.features.monitoring.services import servers
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.cluster.servers import RABBITMQ, Member
 from flowctl.model.states import AgentStatus
-from flowctl.process.time_scale import scaled
 from flowctl.services.access import accounts
 from flowctl.services.control import Control
 

@@ -8,7 +8,7 @@ from math import inf
 from flowctl.features.monitoring.services import hosts, servers
 from flowctl.features.monitoring.text.hosts import host_table
 from flowctl.model.cluster.servers import Member
-from flowctl.render.basics.table import Table
+from flowctl.output.render.basics.table import Table
 from flowctl.services.control import Control
 
 _SURVEY_EVERY = 10.0

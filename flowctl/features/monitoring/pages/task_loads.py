@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from flowctl.features.monitoring.services.task_loads import TaskMeter
 from flowctl.features.monitoring.text.top import task_loads
-from flowctl.render.basics.table import Table
+from flowctl.output.render.basics.table import Table
 from flowctl.services.control import Control
 
 

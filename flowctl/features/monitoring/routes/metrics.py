@@ -11,8 +11,8 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from flowctl.api.access import check, token_of
+from flowctl.base.clock import within
 from flowctl.client.session import ClientSession
-from flowctl.clock import within
 from flowctl.features.monitoring.services.cluster_metrics import ClusterMetrics
 from flowctl.model.cluster.access import Right, Role
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 
+from flowctl.base.text.formatting import age
 from flowctl.model.cluster.backups import OVERDUE, BackupRecord, last_good, nightly_of
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.hosts import Host
-from flowctl.text.formatting import age
 
 CHECK = "backups"
 _FIRST_SET_UP = "flowctl host install @all, with --servers HOST if flowctl installed the servers"

@@ -13,8 +13,8 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
-from flowctl.text.formatting import plural
-from flowctl.text.short_numbers import rate
+from flowctl.base.text.formatting import plural
+from flowctl.base.text.short_numbers import rate
 
 BUSY = 0.9
 """Utilisation from which a processor counts as fully used."""

@@ -15,6 +15,7 @@ from types import MappingProxyType
 
 from msgspec import Struct, structs
 
+from flowctl.base.text.formatting import duration, plural
 from flowctl.model.addresses import (
     SocketName,
     SocketReference,
@@ -28,7 +29,6 @@ from flowctl.model.addresses import (
 )
 from flowctl.model.networks.flow import Join, Plug, PlugKind, Topology
 from flowctl.model.networks.nodes import ProcessorType
-from flowctl.text.formatting import duration, plural
 
 DELAY = "◷"
 """The sign of a delay or a timeout."""

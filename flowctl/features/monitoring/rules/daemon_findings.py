@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent, Scheduler, SchedulerRole, Worker
 from flowctl.model.cluster.hosts import OWNER, SCHEDULER, Host
 from flowctl.model.cluster.releases import is_older
 from flowctl.model.states import GONE
-from flowctl.text.formatting import first_of, plural
 
 STANDBY = "standby"
 RELEASES = "versions"

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from flowctl.base.text.formatting import duration, size
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.retention import DAY
-from flowctl.text.formatting import duration, size
 
 _CHECK = "growth"
 _YEAR = 365 * DAY

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from flowctl.base.text.formatting import duration, plural, size
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import ForkReport, Worker
 from flowctl.model.networks.flow import Processor
 from flowctl.planning.findings import about
-from flowctl.text.formatting import duration, plural, size
 
 _REMEDY = "move that into `on_start`, or remove `fork_executors`"
 _CELERY_REMEDY = "move that into a handler of `worker_process_init`, or set `fork_executors: false`"

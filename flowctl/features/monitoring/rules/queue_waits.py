@@ -12,6 +12,7 @@ from datetime import datetime
 
 from msgspec import Struct
 
+from flowctl.base.text.formatting import age, first_of
 from flowctl.features.monitoring.rules.stalls import (
     BLOCKING,
     NO_CALL,
@@ -23,7 +24,6 @@ from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.fleet import QueueWait, Worker
 from flowctl.model.networks.flow import Processor
 from flowctl.planning import findings, socket_state
-from flowctl.text.formatting import age, first_of
 
 
 class QueueConsumer(Struct, frozen=True, kw_only=True):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from flowctl.base.text.formatting import size
 from flowctl.features.alerts.rules.alert_rules import MOST_LAG
 from flowctl.features.monitoring.rules.members import (
     CLOSED_PORTS,
@@ -14,7 +15,6 @@ from flowctl.features.monitoring.rules.members import (
 )
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.servers import Member
-from flowctl.text.formatting import size
 
 CHECK = "members"
 REPLICATION = "postgres"

@@ -18,11 +18,11 @@ from math import inf
 
 from msgspec import Struct
 
+from flowctl.base.text.formatting import age, duration, plural
 from flowctl.model.addresses import address_prefix, short_name_of
 from flowctl.model.cluster.fleet import LongCall, Worker
 from flowctl.model.networks.flow import Processor, SocketSpec, Track
 from flowctl.model.states import AgentStatus
-from flowctl.text.formatting import age, duration, plural
 
 FACTOR = 3
 """How many times longer than the longest of its task a call may run."""

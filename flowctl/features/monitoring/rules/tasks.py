@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from msgspec import structs
 
+from flowctl.base.text.formatting import duration
 from flowctl.features.monitoring.rules.build import Edge, Graph, Vertex
 from flowctl.model.addresses import SocketName, split_address
 from flowctl.model.networks.flow import Processor, SocketSpec, Topology
 from flowctl.model.networks.short_names import shortest_names
-from flowctl.text.formatting import duration
 
 _LONGEST = 32
 """Columns of a name on a card; longer ones lose their beginning, which is the path of a module."""

@@ -17,8 +17,8 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 from msgspec import Struct
 
-from flowctl.config.addresses import nodes_of
-from flowctl.config.settings import Settings
+from flowctl.base.config.addresses import nodes_of
+from flowctl.base.config.settings import Settings
 
 CONNECT_TIMEOUT = 5.0
 """Seconds for a server to respond."""

@@ -14,7 +14,8 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from flowctl.clock import host_offset
+from flowctl.base.clock import host_offset
+from flowctl.base.text.formatting import age, duration
 from flowctl.errors import BrokerUnavailable, Denied
 from flowctl.features.alerts.rules.alert_rules import CHECKED_RULES, MEMBER_RULES, NO_PROGRESS
 from flowctl.features.alerts.services import alerts
@@ -58,7 +59,6 @@ from flowctl.services.networks import unfinished_removals
 from flowctl.services.object_names import scope, unknown_network_error
 from flowctl.services.queues import outdated_queues, queues
 from flowctl.services.waits import blocked_messages
-from flowctl.text.formatting import age, duration
 
 _LONG_TRANSACTION = 60.0
 _SKEW = 5.0

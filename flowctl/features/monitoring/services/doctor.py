@@ -14,8 +14,9 @@ from socket import gethostname
 from typing import NamedTuple
 
 import flowctl
-from flowctl.config.addresses import nodes_of
-from flowctl.config.settings import redact
+from flowctl.base.config.addresses import nodes_of
+from flowctl.base.config.settings import redact
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import BrokerUnavailable, Denied, FlowError, Unavailable
 from flowctl.features.alerts.rules import channel_findings
 from flowctl.features.alerts.services import stored_channels
@@ -38,7 +39,6 @@ from flowctl.services.daemons import distribution, local_daemons
 from flowctl.services.maintenance import missing_credentials
 from flowctl.services.queues import broker_policies, queues
 from flowctl.services.records import growth, retention
-from flowctl.text.formatting import first_of
 
 _LOW_DISK = 1024**3
 MOST_TRIED = 10

@@ -19,6 +19,7 @@ from typing import TypeVar
 
 from msgspec import structs
 
+from flowctl.base.text.formatting import plural
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable, InvalidInput, NotFound
 from flowctl.features.monitoring.rules import stalls
@@ -57,7 +58,6 @@ from flowctl.recipe.syntax import expression
 from flowctl.services.control import Control
 from flowctl.services.queues import backlog
 from flowctl.services.waits import waits
-from flowctl.text.formatting import plural
 
 T = TypeVar("T")
 K = TypeVar("K", bound=Hashable)

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from datetime import datetime, timedelta
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import StateDenied
 from flowctl.features.monitoring.services.metrics import POINTS, RECENT, Steps, TimedValue, resample
 from flowctl.model.addresses import NO_SOCKET, SocketName, short_name_of, socket_prefix

@@ -17,9 +17,9 @@ from urllib.parse import urlsplit
 
 from msgspec import DecodeError, Struct
 
-from flowctl.clock import SystemClock, within
-from flowctl.config import passwords
-from flowctl.config.addresses import nodes_of
+from flowctl.base.clock import SystemClock, within
+from flowctl.base.config import passwords
+from flowctl.base.config.addresses import nodes_of
 from flowctl.errors import BrokerUnavailable, Denied, FlowError, StateMissing
 from flowctl.features.monitoring.rules import members
 from flowctl.model.cluster.servers import (

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from msgspec import DecodeError, Struct
 
+from flowctl.base.text.formatting import harmless
 from flowctl.errors import Denied, FlowError
 from flowctl.features.monitoring.services import checks, servers
 from flowctl.model.calls.call_queries import MOST_COUNTED, CallFilter
@@ -23,7 +24,6 @@ from flowctl.services.cluster import locks
 from flowctl.services.control import Control
 from flowctl.services.queues import broker_policies
 from flowctl.services.waits import blocked_messages, waits
-from flowctl.text.formatting import harmless
 
 _MANAGEMENT_TIMEOUT = 1.0
 """Seconds; a firewall may drop the requests."""

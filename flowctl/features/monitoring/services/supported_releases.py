@@ -6,7 +6,7 @@ import re
 
 from msgspec import Struct
 
-from flowctl.process.write_lock import OLDEST
+from flowctl.base.system.write_lock import OLDEST
 
 
 class Support(Struct, frozen=True, kw_only=True):

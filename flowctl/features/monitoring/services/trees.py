@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
+from flowctl.base.text.formatting import duration, with_article
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.features.monitoring.rules.live import PlugLive
 from flowctl.features.monitoring.services import flow_graphs, queue_rates
@@ -20,7 +21,6 @@ from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
 from flowctl.services.networks import networks, plugs, sockets
 from flowctl.services.queues import queues
-from flowctl.text.formatting import duration, with_article
 
 KINDS = ("network", "processor", "socket", "plug", "queue", "task", "worker", "agent", "node")
 """The kinds that have a tree."""

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import NotFound
 from flowctl.features.monitoring.rules import stalls
 from flowctl.features.monitoring.services import checks, queue_rates
@@ -29,7 +30,6 @@ from flowctl.services.cluster import extensions, fleet, locks, processors, runni
 from flowctl.services.control import Control
 from flowctl.services.networks import edited_files, sockets
 from flowctl.services.waits import waits
-from flowctl.text.formatting import first_of, plural
 
 _UNBLOCK = "all async calls wait for it: use `await`, `asyncio.to_thread`, or a plain `def`"
 

@@ -7,10 +7,10 @@ from datetime import datetime
 from functools import partial
 from typing import Any
 
+from flowctl.base.text.formatting import NOTHING, age, count, one_line, without_address
 from flowctl.model.states import AgentStatus
 from flowctl.model.summaries import Overview
-from flowctl.render.basics.table import Field, attributes, build
-from flowctl.text.formatting import NOTHING, age, count, one_line, without_address
+from flowctl.output.render.basics.table import Field, attributes, build
 
 
 @dataclass(frozen=True, slots=True)

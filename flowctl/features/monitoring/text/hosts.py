@@ -7,11 +7,11 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Any
 
+from flowctl.base.text.formatting import NOTHING, age, harmless, percent, size
 from flowctl.features.monitoring.rules.host_roles import HostListing, HostWithRoles
-from flowctl.render.basics.charts import gauge, sparkline
-from flowctl.render.basics.table import Field, Table, attributes, build, short
-from flowctl.render.cluster.fleet import offer_fields
-from flowctl.text.formatting import NOTHING, age, harmless, percent, size
+from flowctl.output.render.basics.charts import gauge, sparkline
+from flowctl.output.render.basics.table import Field, Table, attributes, build, short
+from flowctl.output.render.cluster.fleet import offer_fields
 
 _TREND = 15
 _CONCURRENCY = re.compile(r", concurrency \d+")

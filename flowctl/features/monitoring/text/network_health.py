@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from functools import partial
 
-from flowctl.render.basics.table import Field, attributes, number, short
-from flowctl.render.networks.flow_tables import LOCK, with_rare
-from flowctl.text.formatting import age
+from flowctl.base.text.formatting import age
+from flowctl.output.render.basics.table import Field, attributes, number, short
+from flowctl.output.render.networks.flow_tables import LOCK, with_rare
 
 FLOWS = (
     *attributes("name status"),

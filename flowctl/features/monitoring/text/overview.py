@@ -9,6 +9,7 @@ from itertools import dropwhile
 
 from msgspec import structs
 
+from flowctl.base.text.formatting import count, duration, one_line, plural, printable
 from flowctl.model.addresses import address_of, split_name
 from flowctl.model.cluster.charts import Chart, Series
 from flowctl.model.cluster.findings import Finding
@@ -16,13 +17,12 @@ from flowctl.model.cluster.fleet import Agent
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.words import OF_APPS, words_for
 from flowctl.model.summaries import NetworkRow, Overview, QueueRates, Values, count_backlog
+from flowctl.output.render.basics import charts
+from flowctl.output.render.basics.lines import EMPTY, Line, Span, line
+from flowctl.output.render.basics.listing import elide
+from flowctl.output.render.basics.text_width import pad, size
+from flowctl.output.render.basics.tones import Tone, tone_of, tone_of_load
 from flowctl.planning.findings import ALL_BUSY, DEAD_LETTERS, NO_CONSUMER
-from flowctl.render.basics import charts
-from flowctl.render.basics.lines import EMPTY, Line, Span, line
-from flowctl.render.basics.listing import elide
-from flowctl.render.basics.text_width import pad, size
-from flowctl.render.basics.tones import Tone, tone_of, tone_of_load
-from flowctl.text.formatting import count, duration, one_line, plural, printable
 
 MOST = 200
 """The maximum number of lines of a panel; the view of their kind lists all."""

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 
+from flowctl.base.text.formatting import NOTHING, plural
 from flowctl.features.monitoring.text.overview import Item
 from flowctl.model.listed_runs import ListedRun
-from flowctl.render.basics.lines import cut_off, line
-from flowctl.render.basics.text_width import pad, size
-from flowctl.render.basics.tones import Tone, tone_of
-from flowctl.render.calls import run_lists
-from flowctl.text.formatting import NOTHING, plural
+from flowctl.output.render.basics.lines import cut_off, line
+from flowctl.output.render.basics.text_width import pad, size
+from flowctl.output.render.basics.tones import Tone, tone_of
+from flowctl.output.render.calls import run_lists
 
 
 def approvals(count: int, open_key: str) -> list[Item]:

@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from datetime import datetime
 from typing import Any
 
+from flowctl.base.text.formatting import NOTHING, count, duration
 from flowctl.model.summaries import QueueRates, Trend
-from flowctl.render.basics.table import Field, Table, attributes, build, number
-from flowctl.text.formatting import NOTHING, count, duration
+from flowctl.output.render.basics.table import Field, Table, attributes, build, number
 
 
 def _rate(value: Any, _now: datetime) -> str:

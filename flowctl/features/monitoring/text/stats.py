@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from math import ceil, log
 from typing import NamedTuple
 
+from flowctl.base.text.formatting import duration, printable
 from flowctl.model.cluster.charts import Chart
 from flowctl.model.networks.pages import Pin
-from flowctl.render.basics import boxes
-from flowctl.render.basics.charts import NO_DATA, draw, title_of
-from flowctl.render.basics.lines import Line, Span
-from flowctl.render.basics.tones import Tone
-from flowctl.text.formatting import duration, printable
+from flowctl.output.render.basics import boxes
+from flowctl.output.render.basics.charts import NO_DATA, draw, title_of
+from flowctl.output.render.basics.lines import Line, Span
+from flowctl.output.render.basics.tones import Tone
 
 SPANS = (15.0, 60.0, 360.0, 1440.0)
 """The selectable time ranges, in minutes."""

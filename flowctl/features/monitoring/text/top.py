@@ -8,9 +8,9 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import NOTHING, count, duration, size
 from flowctl.model.summaries import ProcessorLoad, TaskLoad
-from flowctl.render.basics.table import Field, Table, build, number
-from flowctl.text.formatting import NOTHING, count, duration, size
+from flowctl.output.render.basics.table import Field, Table, build, number
 
 
 def _percent(value: Any, _now: datetime) -> str:

@@ -10,16 +10,16 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from flowctl.base.text.formatting import NOTHING, count, one_line, printable, size
 from flowctl.model.addresses import address_of
 from flowctl.model.networks.words import OF_RECIPES, Words
 from flowctl.model.summaries import TreeItem
 from flowctl.model.synonyms import with_current
-from flowctl.render.basics.filters import EVERYTHING, Filter
-from flowctl.render.basics.listing import Board, Row, SortOrder, arrange
-from flowctl.render.basics.rails import walk
-from flowctl.render.basics.table import Column, Document, Table, builtin
-from flowctl.render.basics.tones import Tone, tone_in
-from flowctl.text.formatting import NOTHING, count, one_line, printable, size
+from flowctl.output.render.basics.filters import EVERYTHING, Filter
+from flowctl.output.render.basics.listing import Board, Row, SortOrder, arrange
+from flowctl.output.render.basics.rails import walk
+from flowctl.output.render.basics.table import Column, Document, Table, builtin
+from flowctl.output.render.basics.tones import Tone, tone_in
 
 SMALL = 60
 """Trees with at most this many rows are fully expanded, larger ones only to the first levels."""

@@ -15,7 +15,7 @@ from flowctl.features.monitoring.services import checks, overview
 from flowctl.model.cluster.alerts import Alert
 from flowctl.model.networks.words import OF_RECIPES
 from flowctl.model.summaries import Overview
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services import object_names
 from flowctl.services.control import Control
 from flowctl.tui.commands.rights import denied_actions

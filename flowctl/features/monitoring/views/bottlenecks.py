@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from flowctl.features.monitoring.rules.tasks import no_bottleneck
 from flowctl.features.monitoring.services import flow_graphs
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.networks import networks
 from flowctl.tui.commands.navigation import Navigation

@@ -11,16 +11,16 @@ from typing import Any
 
 from textual.geometry import Region
 
+from flowctl.base.text.formatting import plural
 from flowctl.features.monitoring.text import stats
 from flowctl.model.cluster.charts import CHARTS
 from flowctl.model.networks.pages import Pin
-from flowctl.render.basics.boxes import centered
-from flowctl.render.basics.lines import Line, Span, line
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.boxes import centered
+from flowctl.output.render.basics.lines import Line, Span, line
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.networks import pages
 from flowctl.services.operations import Danger
-from flowctl.text.formatting import plural
 from flowctl.tui.core.actions import Action, Effect, Group, command, on
 from flowctl.tui.core.dashboard import Dashboard, Sheet, Tile, columns, rows
 from flowctl.tui.core.targets import Target

@@ -13,8 +13,8 @@ from textual.message import Message
 from flowctl.errors import FlowError
 from flowctl.features.monitoring.services import overview
 from flowctl.features.monitoring.text.clusters import Cluster, clusters
-from flowctl.render.basics.listing import board
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.listing import board
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.access import contexts
 from flowctl.tui.core.background_reads import FeedReading, Link, PeriodicReader, ThreadPool
 from flowctl.tui.core.listview import ListView

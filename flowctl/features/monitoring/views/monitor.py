@@ -16,8 +16,8 @@ from flowctl.features.monitoring.views.chart_grid import ChartGrid
 from flowctl.model.addresses import split_name
 from flowctl.model.cluster.charts import CHARTS, Chart
 from flowctl.model.networks.pages import Pin
-from flowctl.render.basics.lines import Line, Span
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import Line, Span
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.networks import networks, pages
 from flowctl.tui.core.actions import Action, Group, on

@@ -7,9 +7,9 @@ from collections.abc import Callable, Sequence
 from textual import events
 
 from flowctl.features.monitoring.text.overview import Item
-from flowctl.render.basics.lines import Line, line, wrap_words
-from flowctl.render.basics.listing import follow
-from flowctl.render.basics.text_width import size
+from flowctl.output.render.basics.lines import Line, line, wrap_words
+from flowctl.output.render.basics.listing import follow
+from flowctl.output.render.basics.text_width import size
 from flowctl.tui.widgets.canvas import Scrollable
 
 _HIDDEN = 80

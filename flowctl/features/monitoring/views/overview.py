@@ -9,6 +9,7 @@ from typing import Any
 
 from textual.geometry import Region
 
+from flowctl.base.text.formatting import count, plural
 from flowctl.features.monitoring.rules.tasks import has_tasks
 from flowctl.features.monitoring.services import metrics, notable_runs, overview
 from flowctl.features.monitoring.services.flow_graphs import group_by
@@ -20,12 +21,11 @@ from flowctl.model.cluster.charts import Chart
 from flowctl.model.networks.words import OF_RECIPES, words_for
 from flowctl.model.states import AgentStatus
 from flowctl.model.summaries import Overview, count_backlog
-from flowctl.render.basics import charts
-from flowctl.render.basics.boxes import centered
-from flowctl.render.basics.lines import Line, Span
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics import charts
+from flowctl.output.render.basics.boxes import centered
+from flowctl.output.render.basics.lines import Line, Span
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.text.formatting import count, plural
 from flowctl.tui.commands.navigation import LIMITED, Navigation
 from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read

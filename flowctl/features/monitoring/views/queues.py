@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from flowctl.base.text.formatting import plural
 from flowctl.features.monitoring.services import queue_rates
 from flowctl.features.monitoring.text.queue_rates import levels
-from flowctl.render.basics.lines import Span
-from flowctl.render.basics.listing import Board, Row, board
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import Span
+from flowctl.output.render.basics.listing import Board, Row, board
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.text.formatting import plural
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.widgets.grid import Grid

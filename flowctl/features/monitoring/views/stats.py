@@ -6,15 +6,15 @@ from typing import Any, NamedTuple
 
 from msgspec import structs
 
+from flowctl.base.text.formatting import with_article
 from flowctl.features.monitoring.services import chart_pages
 from flowctl.features.monitoring.text import stats
 from flowctl.features.monitoring.views import chart_grid
 from flowctl.model.cluster.charts import CHARTS, Chart
 from flowctl.model.networks.pages import Pin
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.networks import networks, pages
-from flowctl.text.formatting import with_article
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.targets import Target, line

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from flowctl.features.monitoring.pages.task_loads import TaskTable
+from flowctl.output.presenters import wording
+from flowctl.output.render.basics.listing import Board, Row, board
 from flowctl.portable.tasks.application_names import is_for_other_tasks
-from flowctl.presenters import wording
-from flowctl.render.basics.listing import Board, Row, board
 from flowctl.services.control import Control
 from flowctl.services.networks import task_names
 from flowctl.tui.core.background_reads import Read

@@ -8,15 +8,15 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from flowctl.base.text.formatting import count, plural
 from flowctl.features.monitoring.services import trees
 from flowctl.features.monitoring.text.trees import CollapsedRows, Forest, forest, visible
 from flowctl.model.summaries import TreeItem
-from flowctl.render.basics.lines import Span
-from flowctl.render.basics.listing import Row
-from flowctl.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import Span
+from flowctl.output.render.basics.listing import Row
+from flowctl.output.render.basics.tones import Tone
 from flowctl.services import object_names
 from flowctl.services.control import Control
-from flowctl.text.formatting import count, plural
 from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView

@@ -1,5 +1,5 @@
 """The operations of incident reports."""
 
-from flowctl.lazy_modules import load_on_first_use
+from flowctl.base.lazy_modules import load_on_first_use
 
 load_on_first_use(__name__)

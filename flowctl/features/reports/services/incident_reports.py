@@ -24,7 +24,8 @@ import msgspec
 from msgspec import Struct
 
 import flowctl
-from flowctl import decoding
+from flowctl.base import decoding
+from flowctl.base.text.formatting import first_of
 from flowctl.errors import FlowError, TooLarge
 from flowctl.features.monitoring.services import doctor, flow_graphs, status
 from flowctl.features.reports.services import opened_reports, report_archive
@@ -38,7 +39,6 @@ from flowctl.services.logs.log_tail import Tail
 from flowctl.services.logs.logs import Filter, Line
 from flowctl.services.networks import networks, recipes
 from flowctl.services.queues import queues
-from flowctl.text.formatting import first_of
 
 if TYPE_CHECKING:
     from flowctl.features.reports.storage.excerpts import TableExcerpt

@@ -12,7 +12,7 @@ from msgspec import structs
 from agentd.worker.call.active_call import DOUBTED_AFTER, ActiveCall, CallState
 from agentd.worker.call.routing import MAX_HOPS
 from agentd.worker.intake.admission import Admission, Decisions
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.model.calls.canvas import BOUND
 from flowctl.model.calls.held_calls import Place
 from flowctl.model.calls.pointers import Pointer

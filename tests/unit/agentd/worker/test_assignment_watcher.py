@@ -21,7 +21,7 @@ from agentd.worker.assignment_watcher import (
 )
 from agentd.worker.cancellation_watch import RECALL_INTERVAL
 from agentd.worker.intake.cancellations import Cancellations
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.errors import StateUnavailable
 from flowctl.model.calls.cancellation_keys import Cancellable
 from flowctl.model.cluster.placement import Create

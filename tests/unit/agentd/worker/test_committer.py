@@ -12,7 +12,7 @@ import pytest
 
 from agentd.worker.commit.batches import Commit, CommitterCallbacks
 from agentd.worker.commit.committer import Committer
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.errors import StateUnavailable
 from flowctl.model.calls.calls import Event as LogLine
 from flowctl.model.calls.commits import Committed, Finished

@@ -13,7 +13,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.partitions import held_call_of
 from agentd.worker.commit.approvals import store_approvals
 from agentd.worker.commit.duplicates import UNSEEN, Duplicates
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.networks.flow import Track
 from flowctl.model.networks.limits import PartitionLimit

@@ -10,7 +10,7 @@ import pytest
 from agentd.execution.frames import Frame, Kind
 from agentd.worker.call.routing import CallEnd, route_outcome
 from agentd.worker.executors.outcomes import from_crash, from_timeout, handle_frame
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.model.networks.limits import Retry
 from flowctl.model.states import CallStatus
 from tests.executors import BASE, Bench

@@ -13,9 +13,9 @@ import pytest
 from agentd.execution.launch import is_marked
 from agentd.worker.executors import fork_servers
 from agentd.worker.executors.pool import EARLY_RENEWALS, REPEATS_SHOWN
+from flowctl.base.system import procfs
 from flowctl.model.cluster.fleet import ForkReport
 from flowctl.model.networks.limits import Replacement
-from flowctl.system import procfs
 from tests import forked_pool
 from tests.forked_pool import OPENMP, Start, need_openmp
 

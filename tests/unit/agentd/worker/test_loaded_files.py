@@ -13,7 +13,7 @@ from agentd.provisioning import codefiles
 from agentd.worker.executors import loaded_files
 from agentd.worker.executors.loaded_files import LoadedCode
 from agentd.worker.executors.pool import Pool
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
 

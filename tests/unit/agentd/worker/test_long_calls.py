@@ -5,7 +5,7 @@ import dataclasses
 from msgspec.structs import replace
 
 from agentd.worker.commit.long_calls import CLAIMED_AFTER, SHOWN_AFTER, LongCalls
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.model.states import CallStatus
 from flowctl.portable.celery.names import BEAT_TASK

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from agentd.worker.call.routing import CallEnd, route_outcome
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.model.states import CallStatus
 from tests import executor_harness
 from tests.flows import NOW, item, message, route

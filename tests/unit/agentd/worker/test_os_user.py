@@ -28,10 +28,10 @@ from agentd.execution.os_user import (
     share,
     task_users,
 )
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
+from flowctl.base.daemons.hardening import keep_capabilities
 from flowctl.errors import Denied, Misconfigured
 from flowctl.model.cluster.task_users import TaskUsers
-from flowctl.process.hardening import keep_capabilities
 from tests.fleets import processor
 from tests.inbox import TIMEOUT
 

@@ -12,7 +12,7 @@ from agentd.worker.executors.outcomes import (
     from_timeout,
     handle_frame,
 )
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from tests.flows import item, route
 
 CLOCK = SystemClock()

@@ -13,7 +13,7 @@ import pytest
 from msgspec.structs import replace
 
 from agentd.worker.commit.outputs import LATE, OutputBatch, Outputs
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.errors import BrokerUnavailable, PublishFailed
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.networks.nodes import ProcessorType

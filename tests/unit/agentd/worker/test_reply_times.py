@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.commit.replies import replies_of
+from flowctl.base.clock import boot_id
 from flowctl.broker.replies import TIMES, read_reply, reply_message
-from flowctl.clock import boot_id
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.timing import WorkerTimes
 from tests.flows import message, route

@@ -14,7 +14,7 @@ from agentd.worker.call.active_call import DOUBTED_AFTER, ActiveCall
 from agentd.worker.commit.batches import CommitterCallbacks
 from agentd.worker.commit.committer import Committer
 from agentd.worker.commit.start_counts import MAX_STARTS, start_event
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
 from tests.flows import NOW, item, route

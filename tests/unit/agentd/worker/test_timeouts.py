@@ -5,7 +5,7 @@ from math import inf
 from agentd.worker.call.routing import CallOutput
 from agentd.worker.call.streams import CREDITS, Stream
 from agentd.worker.executors.outcomes import from_timeout
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.model.networks.flow import Source, SourceKind
 from tests.flows import NOW, item, route
 

@@ -5,10 +5,10 @@ import msgspec
 from agentd.execution.identity import Identity
 from agentd.worker.call.active_call import CallState
 from agentd.worker.intake.triage import Triage
+from flowctl.base.clock import SystemClock
 from flowctl.broker.base import Broken
 from flowctl.broker.properties import from_properties, to_properties
 from flowctl.broker.replies import reply_message
-from flowctl.clock import SystemClock
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.values import Value

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from agentd.execution.variables import executor_variables
-from flowctl.config import encryption
+from flowctl.base.config import encryption
 from flowctl.errors import Misconfigured, Refused
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.secret import Secret, SecretReference

@@ -4,7 +4,7 @@ import selectors
 from pathlib import Path
 
 from agentd.worker.inbox import Wakeup
-from flowctl.process import wakeup
+from flowctl.base.system import wakeup
 from tests.inbox import TIMEOUT
 
 

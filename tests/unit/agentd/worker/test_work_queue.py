@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from agentd.worker.commit.batches import Commit
 from agentd.worker.commit.work_queue import MAX_BATCH, Round, WorkQueue
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.model.calls.inputs import StoredInput
 from tests.flows import item, route
 from tests.stores import finished_commit, outgoing

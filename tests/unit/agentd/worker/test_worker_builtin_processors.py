@@ -12,7 +12,7 @@ import pytest
 from agentd.worker.call.builtin_processors import BuiltinProcessors, call_extras, overrides
 from agentd.worker.call.joins import arrival, complete, is_join
 from agentd.worker.call.routing import CallRoute, route_outcome
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.model.calls.joining import Slot
 from flowctl.model.networks.flow import Argument, PlugKind, Socket
 from flowctl.model.networks.nodes import Inline, InlineKind, ProcessorType

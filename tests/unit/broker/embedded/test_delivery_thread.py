@@ -5,9 +5,9 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+from flowctl.base.clock import SystemClock
 from flowctl.broker.embedded.delivery_thread import DeliveryThread
 from flowctl.broker.embedded.reader import Reader
-from flowctl.clock import SystemClock
 from flowctl.errors import BrokerUnavailable
 
 

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.base.clock import LEAST, within
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.embedded.broker import EmbeddedBroker
-from flowctl.clock import LEAST, within
 from flowctl.errors import BrokerUnavailable
 from tests.earlier_delays import delay_in_broker
 from tests.inbox import TIMEOUT, outgoing

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.base.clock import SystemClock
 from flowctl.broker.embedded.writer import Writer
-from flowctl.clock import SystemClock
 from flowctl.errors import BrokerUnavailable
 from tests.cluster import until
 from tests.inbox import TIMEOUT

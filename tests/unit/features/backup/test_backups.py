@@ -10,8 +10,8 @@ from typing import cast
 
 import pytest
 
+from flowctl.base.config.settings import load
 from flowctl.broker.base import Broker, Depth, QueueSpec
-from flowctl.config.settings import load
 from flowctl.features.backup.services import backups
 from flowctl.model.addresses import aside_queue
 from flowctl.model.calls.commits import Claim

@@ -15,9 +15,9 @@ from flowctl.features.monitoring.services import flow_graphs
 from flowctl.model.calls.call_events import BATCH, unpack
 from flowctl.model.cluster.charts import sent_metric
 from flowctl.model.states import CallStatus
+from flowctl.output.render.calls.paths import hops
 from flowctl.planning import run_edges
 from flowctl.portable.celery.names import OTHER_TASKS
-from flowctl.render.calls.paths import hops
 from flowctl.services import operations
 from tests import stores
 

@@ -5,11 +5,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from flowctl.base.text.short_numbers import rate
 from flowctl.features.graph.drawing.cards import card_rows, headline
 from flowctl.features.graph.drawing.labels import Level, plain, plug_texts, span
 from flowctl.features.monitoring.rules.live import PlugLive, ProcessorLive
 from flowctl.model.summaries import Trend
-from flowctl.text.short_numbers import rate
 
 GROWING = PlugLive(
     depth=1205, waiting=1204, in_rate=340.0, out_rate=335.2, trend=Trend.GROWING, limit=5000

@@ -14,8 +14,8 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from flowctl.base.config.settings import Settings, load
 from flowctl.cli.frame.session import Flags, Session
-from flowctl.config.settings import Settings, load
 from flowctl.errors import FlowError, Refused
 from flowctl.features.backup.services import credentials
 from flowctl.features.backup.services.nightly import BackupJob

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.errors import InvalidInput, Refused, Unavailable
 from flowctl.features.hosts.services import addresses, dead_hosts, host_records
 from flowctl.features.hosts.services.addresses import (

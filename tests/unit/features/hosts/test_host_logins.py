@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config import passwords
-from flowctl.config.settings import load
+from flowctl.base.config import passwords
+from flowctl.base.config.settings import load
 from flowctl.errors import Misconfigured, Refused, Unavailable
 from flowctl.features.hosts.services import host_logins, host_passwords
 from flowctl.features.hosts.services.host_logins import HostFiles, PasswordRequest, PasswordStep

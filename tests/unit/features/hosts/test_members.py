@@ -15,9 +15,9 @@ from cryptography import x509
 from msgspec.structs import replace
 from typer.main import get_command
 
-from flowctl.config import passwords
-from flowctl.config.contexts import Context
-from flowctl.config.settings import load
+from flowctl.base.config import passwords
+from flowctl.base.config.contexts import Context
+from flowctl.base.config.settings import load
 from flowctl.errors import InvalidInput, Refused
 from flowctl.features.hosts.commands import host_install, host_recover, servers_option
 from flowctl.features.hosts.commands.host import app

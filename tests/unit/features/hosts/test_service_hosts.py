@@ -11,8 +11,8 @@ from typing import cast
 import msgspec
 import pytest
 
-from flowctl.clock import SystemClock
-from flowctl.config.settings import Settings, load
+from flowctl.base.clock import SystemClock
+from flowctl.base.config.settings import Settings, load
 from flowctl.errors import Denied, FlowError, Refused, TimedOut, Unavailable
 from flowctl.features.hosts.rules.host_install import HostFacts
 from flowctl.features.hosts.services import host_install, ssh, wheels

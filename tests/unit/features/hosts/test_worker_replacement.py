@@ -7,7 +7,7 @@ from typing import cast
 
 import pytest
 
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.errors import Refused
 from flowctl.features.hosts.services import worker_replacement
 from flowctl.model.states import DeploymentStatus, WorkerStatus

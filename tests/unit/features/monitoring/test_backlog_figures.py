@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.base.config.settings import load
 from flowctl.broker.base import QueueSpec
-from flowctl.config.settings import load
 from flowctl.features.monitoring.services import flows, overview, queue_rates, resource_usage
 from flowctl.features.monitoring.services.task_loads import TaskMeter
 from flowctl.features.monitoring.text.overview import with_present_backlog

@@ -27,8 +27,8 @@ from flowctl.features.monitoring.services import overview, status
 from flowctl.features.monitoring.services.card_numbers import CardMeter
 from flowctl.features.monitoring.services.task_loads import TaskMeter
 from flowctl.model.states import ProcessorStatus
+from flowctl.output.render.basics.tones import Tone
 from flowctl.planning.health import Health
-from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.leader.snapshot import SnapshotReader

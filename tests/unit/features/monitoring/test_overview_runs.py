@@ -2,7 +2,7 @@
 
 from flowctl.features.monitoring.text import overview_runs
 from flowctl.model.listed_runs import ListedRun
-from flowctl.render.calls import run_lists
+from flowctl.output.render.calls import run_lists
 from tests import stores
 
 

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from msgspec import structs
 
+from flowctl.base.config.settings import load
 from flowctl.broker.base import Depth
-from flowctl.config.settings import load
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.features.graph.drawing import cards
 from flowctl.features.monitoring.rules.build import VertexKind

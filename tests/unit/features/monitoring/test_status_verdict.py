@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.features.monitoring.commands.health import _agents, _verdict
 from flowctl.features.monitoring.services import status
 from flowctl.model.calls.messages import Failure

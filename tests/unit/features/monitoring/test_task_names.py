@@ -2,7 +2,7 @@
 
 from flowctl.features.monitoring.views.tasks import shared_beginning
 from flowctl.model.calls.values import Value
-from flowctl.render.calls.activity import _preview
+from flowctl.output.render.calls.activity import _preview
 
 
 def test_long_names_lose_their_processor_and_module():

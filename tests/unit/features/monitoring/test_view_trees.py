@@ -10,8 +10,8 @@ from flowctl.features.monitoring.text.trees import (
     visible,
 )
 from flowctl.model.summaries import TreeItem
-from flowctl.render.basics.filters import parse
-from flowctl.render.basics.listing import SortOrder
+from flowctl.output.render.basics.filters import parse
+from flowctl.output.render.basics.listing import SortOrder
 
 
 def processor(name: str, *below: TreeItem, **document: object) -> TreeItem:

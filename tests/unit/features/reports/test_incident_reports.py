@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.config.contexts import Context
-from flowctl.config.settings import load
+from flowctl.base.config.contexts import Context
+from flowctl.base.config.settings import load
 from flowctl.errors import BrokerUnavailable, Denied, InvalidInput, Refused
 from flowctl.features.reports.services import incident_reports, opened_reports
 from flowctl.features.reports.services.incident_reports import ReportRequest

@@ -1,5 +1,5 @@
 """The nightly backups of installed hosts, and the recovery of a cluster from one."""
 
-from flowctl.lazy_modules import load_on_first_use
+from flowctl.base.lazy_modules import load_on_first_use
 
 load_on_first_use(__name__)

@@ -15,9 +15,9 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec.structs import replace
 
-from flowctl.config import encryption
-from flowctl.config.addresses import nodes_of
-from flowctl.config.settings import Settings
+from flowctl.base.config import encryption
+from flowctl.base.config.addresses import nodes_of
+from flowctl.base.config.settings import Settings
 from flowctl.errors import FlowError, Refused, Unavailable
 from flowctl.features.backup.services import credentials
 from flowctl.features.backup.services.nightly import BackupJob

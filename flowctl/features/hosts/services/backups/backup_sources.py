@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from msgspec import Struct
 
-from flowctl import decoding
+from flowctl.base import decoding
 from flowctl.errors import FlowError, InvalidInput, NotFound
 from flowctl.features.backup.rules import file_names
 from flowctl.features.backup.services import backups

@@ -12,14 +12,14 @@ from pathlib import Path
 
 import msgspec
 
-from flowctl import decoding
-from flowctl.config.credentials import SECRET_KEYS, SERVERS, STORE
-from flowctl.config.installed_cluster import CURRENT
+from flowctl.base import decoding
+from flowctl.base.config.credentials import SECRET_KEYS, SERVERS, STORE
+from flowctl.base.config.installed_cluster import CURRENT
+from flowctl.base.system.files import write_atomically
 from flowctl.errors import Misconfigured
 from flowctl.features.backup.services.nightly import BackupJob
 from flowctl.features.hosts.rules.nightly_backups import FOLDER, TIME
 from flowctl.features.hosts.services import systemd_units
-from flowctl.system.files import write_atomically
 
 USER = "flowctl-backup"
 SERVICE = "flowctl-backup.service"

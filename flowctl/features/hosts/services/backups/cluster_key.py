@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from flowctl.config import encryption
+from flowctl.base.config import encryption
 from flowctl.features.hosts.rules.servers.changes import FOLDER
 from flowctl.features.hosts.services.ssh import Shell
 

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from flowctl.config.settings import Settings
+from flowctl.base.config.settings import Settings
 from flowctl.errors import FlowError
 from flowctl.features.hosts.rules import host_install as plans
 from flowctl.features.hosts.rules import recovery

@@ -19,10 +19,11 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from flowctl import failpoints
-from flowctl.clock import SystemClock
-from flowctl.config import passwords
-from flowctl.config.settings import Settings
+from flowctl.base import failpoints
+from flowctl.base.clock import SystemClock
+from flowctl.base.config import passwords
+from flowctl.base.config.settings import Settings
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import Refused
 from flowctl.features.backup.services import backups, credentials, logins
 from flowctl.features.backup.services.credentials import Credentials
@@ -49,7 +50,6 @@ from flowctl.services import change_log
 from flowctl.services.access import secret_keys
 from flowctl.services.control import Control
 from flowctl.services.maintenance import missing_credentials
-from flowctl.text.formatting import first_of, plural
 
 _BACKUP = "backup"
 """In place of the name of a host in the plan."""

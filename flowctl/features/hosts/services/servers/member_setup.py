@@ -11,8 +11,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from hashlib import sha256
 
-from flowctl import failpoints
-from flowctl.clock import SystemClock
+from flowctl.base import failpoints
+from flowctl.base.clock import SystemClock
 from flowctl.errors import Unavailable
 from flowctl.features.hosts.rules.servers import configuration, member_files, members, names
 from flowctl.features.hosts.rules.servers.changes import ServersPlan

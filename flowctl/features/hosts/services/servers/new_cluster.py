@@ -5,8 +5,8 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterator
 
-from flowctl import failpoints
-from flowctl.config.settings import Settings
+from flowctl.base import failpoints
+from flowctl.base.config.settings import Settings
 from flowctl.errors import Denied, Refused
 from flowctl.features.hosts.rules.host_install import SCHEDULERS
 from flowctl.features.hosts.rules.recovery import stop_servers

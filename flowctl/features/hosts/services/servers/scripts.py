@@ -7,7 +7,7 @@ Secrets reach them on stdin, never as arguments.
 
 from __future__ import annotations
 
-from flowctl.config.credentials import STORE
+from flowctl.base.config.credentials import STORE
 from flowctl.features.hosts.rules.servers import member_files
 from flowctl.features.hosts.rules.servers.changes import FOLDER, REPLACED
 from flowctl.features.hosts.rules.servers.configuration import (

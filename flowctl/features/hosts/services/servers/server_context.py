@@ -8,11 +8,11 @@ from itertools import count
 
 from msgspec.structs import replace
 
-from flowctl.config import passwords
-from flowctl.config.addresses import hosts_of, with_hosts
-from flowctl.config.contexts import Context
-from flowctl.config.settings import Settings
-from flowctl.config.url_files import with_files
+from flowctl.base.config import passwords
+from flowctl.base.config.addresses import hosts_of, with_hosts
+from flowctl.base.config.contexts import Context
+from flowctl.base.config.settings import Settings
+from flowctl.base.config.url_files import with_files
 from flowctl.errors import FlowError
 from flowctl.features.hosts.rules.servers.configuration import (
     AMQP_PORT,

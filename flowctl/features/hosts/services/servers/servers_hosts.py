@@ -12,7 +12,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from flowctl.clock import SystemClock
+from flowctl.base.clock import SystemClock
 from flowctl.errors import Refused
 from flowctl.features.hosts.rules.servers import changes, configuration, members, names
 from flowctl.features.hosts.rules.servers.changes import ServersPlan

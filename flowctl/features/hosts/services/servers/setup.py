@@ -13,10 +13,10 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from flowctl import decoding, failpoints
-from flowctl.clock import SystemClock
-from flowctl.config import passwords
-from flowctl.config.addresses import hosts_of
+from flowctl.base import decoding, failpoints
+from flowctl.base.clock import SystemClock
+from flowctl.base.config import passwords
+from flowctl.base.config.addresses import hosts_of
 from flowctl.errors import Refused
 from flowctl.features.hosts.rules.servers import configuration, names
 from flowctl.features.hosts.rules.servers.changes import ServersPlan

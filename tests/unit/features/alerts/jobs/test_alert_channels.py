@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from flowctl.config.adaptor_urls import redact_url
+from flowctl.base.config.adaptor_urls import redact_url
 from flowctl.errors import Misconfigured, StateUnavailable
 from flowctl.features.alerts.services.alert_messages import chat_text, compose
 from flowctl.features.alerts.storage.alerts import Alerts

@@ -10,14 +10,14 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from flowctl.base.daemons.time_scale import scaled
 from flowctl.errors import InvalidInput, Refused, StateUnavailable
 from flowctl.features.alerts.jobs.database_watch import TURN, DatabaseWatch
 from flowctl.features.alerts.rules.channel_findings import check_channels
 from flowctl.features.alerts.services import alerts, stored_channels
 from flowctl.model.cluster.findings import Severity
 from flowctl.model.cluster.reports import SchedulerBeat
-from flowctl.presenters import kinds
-from flowctl.process.time_scale import scaled
+from flowctl.output.presenters import kinds
 from flowctl.services.access import secret_values
 from flowctl.services.control import Control
 from tests.unit.features.alerts.jobs.test_alert_channels import (

@@ -1,0 +1,1 @@
+"""What all other packages use: settings, the clock, formats of text, and the operating system."""

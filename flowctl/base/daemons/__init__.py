@@ -1,0 +1,1 @@
+"""Parts that the daemons share: logging, systemd, health endpoints and command lines."""

@@ -1,0 +1,1 @@
+"""What the interfaces show: `presenters` reads objects, and `render` formats them."""

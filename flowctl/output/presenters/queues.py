@@ -1,0 +1,47 @@
+"""Listings and details of queues."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from flowctl.errors import Denied
+from flowctl.model.summaries import QueueRow, urgency
+from flowctl.output.presenters.selection import Page, Selection
+from flowctl.output.render.basics.table import Sheet, Table
+from flowctl.output.render.calls import call_tables as traffic_views
+from flowctl.output.render.cluster.health import with_findings
+from flowctl.output.render.networks import flow_tables as flow_views
+from flowctl.services.control import Control
+from flowctl.services.queues import orphaned_queues, queues, trash
+from flowctl.services.waits import blocked_messages
+
+
+def _queues(control: Control, which: Selection) -> Table:
+    rows = blocked_messages.explain_queues(
+        control, queues.list_queues(control, which.network), which.network
+    )
+    if which.is_for_people:
+        rows = sorted((row for row in rows if not row.is_empty_dead_queue), key=urgency)
+    trashed = trash.list_trash(control, which.network) if which.trash else []
+    return flow_views.queues([*rows, *trashed], control.clock.now())
+
+
+def _queue(control: Control, name: str) -> Sheet:
+    now = control.clock.now()
+    full = queues.find(control, name)
+    rows = [listed for listed in queues.list_queues(control) if listed.name == full]
+    (row,) = blocked_messages.explain_queues(
+        control, rows or [QueueRow(full, "", orphaned_queues.LEFT, full)]
+    )
+    waiting = []
+    with suppress(Denied):  # everyone may see the length of a queue
+        waiting = queues.peek(control, full, limit=10) if row.total else []
+    oldest = ("Oldest messages", traffic_views.messages(waiting, now))
+    sheet = flow_views.row_sheet("queue", full, flow_views.QUEUES, row, now, oldest)
+    return with_findings(sheet, filter(None, [blocked_messages.finding(row)]))
+
+
+PAGES = {
+    "queue": Page(_queues, _queue),
+}
+"""Read by `kinds.py`, which imports this module by its name."""

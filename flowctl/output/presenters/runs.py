@@ -1,0 +1,66 @@
+"""The listing of runs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.run_queries import RunFilter, parse_statuses, parse_waits
+from flowctl.model.ids import RunId
+from flowctl.output.presenters.records import describe_run
+from flowctl.output.presenters.selection import Page, Selection
+from flowctl.output.render.basics.table import Sheet, Table, tables
+from flowctl.output.render.calls import run_lists
+from flowctl.services.control import Control
+from flowctl.services.runs import run_list
+
+
+def run_filter(selection: Selection) -> RunFilter:
+    """Return the filters that apply to runs.
+
+    Raises:
+        InvalidInput: a status or a wait is unknown.
+    """
+    calls = selection.calls
+    within = CallFilter(tags=calls.tags, version=calls.version, ran_by=calls.ran_by)
+    return RunFilter(
+        statuses=parse_statuses(selection.run_statuses),
+        waits=parse_waits(selection.run_waits),
+        calls=replace(
+            within,
+            network=selection.network,
+            socket=calls.socket,
+            since=calls.since,
+            until=calls.until,
+        ),
+    )
+
+
+def _list_runs(control: Control, selection: Selection) -> Table:
+    which = run_filter(selection)
+    page = run_list.newest(control, which, selection.rows)
+    cut = f"only the {selection.rows:,} most recently active are listed; -r shows more"
+    notes = (
+        cut if page.has_more else "",
+        f"{run_list.CUT}; add a filter, or list all with -o json" if page.is_cut else "",
+        page.queued,
+    )
+    footer = "\n".join(filter(None, notes))
+    return run_lists.runs(page.runs, control.clock.now(), footer=footer)
+
+
+def _all_runs(control: Control, selection: Selection) -> Iterator[Table]:
+    pages = run_list.pages(control, run_filter(selection))
+    return tables(pages, lambda runs: run_lists.runs(runs, control.clock.now()))
+
+
+def _describe_run(control: Control, name: str) -> Sheet:
+    sheet = describe_run(control, name)
+    approvals = run_list.approvals_of(control, RunId(sheet.name))
+    return replace(sheet, document=sheet.document | {"approvals": approvals})
+
+
+PAGES = {"run": Page(_list_runs, _describe_run, _all_runs)}
+"""Read by `kinds.py`, which imports this module by its name."""

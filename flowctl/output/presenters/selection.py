@@ -1,0 +1,41 @@
+"""What the presenters of all kinds of objects have in common."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+from msgspec import Struct
+
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.output.render.basics.table import Sheet, Table
+from flowctl.services.control import Control
+
+
+class Selection(Struct, frozen=True, kw_only=True):
+    """The filters of a listing; kinds ignore filters that do not apply."""
+
+    network: str = ""
+    processor: str = ""
+    agent: str = ""
+    trash: bool = False
+    """Whether to include trash queues."""
+    is_for_people: bool = False
+    """Whether urgent rows come first, and those without information are omitted."""
+    calls: CallFilter = CallFilter()
+    run_statuses: tuple[str, ...] = ()
+    run_waits: tuple[str, ...] = ()
+    """Both as a user has given them."""
+    page: int = 1
+    rows: int = 10
+    results: bool = False
+    """Whether to include small results of calls."""
+
+
+class Page(NamedTuple):
+    """The listing of a kind, and the details of one object."""
+
+    table: Callable[[Control, Selection], Table]
+    sheet: Callable[[Control, str], Sheet]
+    everything: Callable[[Control, Selection], Iterator[Table]] | None = None
+    """The complete listing in pages, if the number of objects is unlimited."""

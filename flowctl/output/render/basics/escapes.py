@@ -1,0 +1,17 @@
+"""JSON that is shown on a terminal."""
+
+from __future__ import annotations
+
+from flowctl.base.regex import lazy_compile
+
+_RAW = lazy_compile(r"[\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
+"""Characters that can control a terminal and that JSON allows unescaped."""
+
+
+def escape_controls(text: str) -> str:
+    r"""Return JSON text without characters that could control a terminal; its value is the same.
+
+    >>> print(escape_controls('"\x9b2J"'))
+    "\u009b2J"
+    """
+    return _RAW.sub(lambda match: f"\\u{ord(match[0]):04x}", text)

@@ -1,0 +1,24 @@
+"""Tables of gates and of the objects of data processors.
+
+A *gate* is a processor that holds its messages while it is closed. A *data processor* has no
+function: it sends named objects.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from flowctl.output.render.basics.table import Field, attributes, build
+
+GATES = (
+    *attributes("name network gate"),
+    Field("waiting", right=True),
+    Field("status"),
+)
+OBJECTS = (
+    Field("name", title="OBJECT"),
+    Field("socket"),
+)
+gates = partial(build, "gates", GATES)
+
+objects = partial(build, "objects", OBJECTS)

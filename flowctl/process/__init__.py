@@ -1,1 +1,0 @@
-"""Parts of long-running processes: logging, systemd, health endpoints, locks and wake-ups."""

@@ -1,5 +1,0 @@
-"""Text of calls, runs and messages."""
-
-from flowctl.lazy_modules import load_on_first_use
-
-load_on_first_use(__name__)

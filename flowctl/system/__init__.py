@@ -1,1 +1,0 @@
-"""Basic operations shared by all packages: atomic writes, waking, backoff, polling, processes."""
