@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from datetime import datetime
+from typing import TYPE_CHECKING
 
 from msgspec import UNSET, Struct, structs
 
@@ -24,7 +25,9 @@ from flowctl.model.calls.messages import Failure, Message, Outgoing
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.portable.celery.entries import Entry
+
+if TYPE_CHECKING:
+    from flowctl.portable.celery.entries import Entry
 
 
 class Finished(Struct, kw_only=True):
