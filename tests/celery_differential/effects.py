@@ -184,6 +184,11 @@ def fail() -> None:
     raise ValueError("sold out")
 
 
+@task(ignore_result=False)
+def store_result() -> None:
+    pass
+
+
 @task(ignore_result=True)
 def fail_quietly() -> None:
     raise ValueError("sold out")

@@ -57,7 +57,8 @@ def stored(task: Any) -> list[str]:
     """Return the state and the result, also if none is stored."""
     result = task.delay()
     noted(result.id)
-    end_of(tasks.echo)  # the profile runs one task at a time
+    # The profile runs one task at a time, and stores the results in that order.
+    tasks.store_result.delay().get(TIMEOUT, interval=0.1)
     result = app.AsyncResult(result.id)
     return [result.state, repr(result.result)]
 
