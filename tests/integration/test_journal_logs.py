@@ -27,7 +27,7 @@ def test_daemon_copies_journal_output_to_a_file(
     with journal, stderr, subprocess.Popen(words, env=env, stderr=stderr.fileno()) as process:
         try:
             journal.settimeout(60)
-            assert b'"message"' in journal.recv(4096)
+            assert journal.recv(4096).startswith(b"<6>" if is_journal else b'{"at": ')
         finally:
             process.terminate()
         until(lambda: process.poll() is not None, "the daemon ends")

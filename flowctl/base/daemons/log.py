@@ -1,6 +1,6 @@
 """Logging of the daemons to stderr, and the rotation of the file to which it is redirected.
 
-The default format is text on a terminal, and JSON lines otherwise.
+The default format is text on a terminal, plain lines in the journal of systemd, and JSON otherwise.
 """
 
 from __future__ import annotations
@@ -69,15 +69,18 @@ class JournalFormatter(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         """Return the record and its traceback as lines of the same priority."""
         priority = next((number for level, number in _PRIORITIES if record.levelno >= level), 7)
-        return "\n".join(f"<{priority}>{line}" for line in super().format(record).splitlines())
+        lines = harmless(super().format(record)).splitlines()
+        return "\n".join(f"<{priority}>{line}" for line in lines)
 
 
 def set_up(level: str, log_format: str = "auto") -> None:
     """Write the log records of this process to stderr, as `text`, `json` or for the `journal`.
 
-    `auto` is text on a terminal, and JSON otherwise.
+    `auto` selects the format by what stderr is.
     """
-    if log_format == "auto":
+    if log_format == "auto" and _is_stderr_journal():
+        log_format = "journal"
+    elif log_format == "auto":
         log_format = "text" if sys.stderr.isatty() else "json"
     formatters = {
         "text": TextFormatter(),
@@ -102,8 +105,7 @@ def follow_file(folder: Path) -> None:
 
 def copy_journal_to(file: Path) -> None:
     """If stderr is the journal of systemd, also write the records to a file for `flowctl logs`."""
-    stream = os.fstat(2)
-    if os.environ.get("JOURNAL_STREAM") != f"{stream.st_dev}:{stream.st_ino}":
+    if not _is_stderr_journal():
         return
     try:
         file.parent.mkdir(parents=True, exist_ok=True)
@@ -115,6 +117,12 @@ def copy_journal_to(file: Path) -> None:
     handler.setFormatter(JsonFormatter())
     _follow(handler, LogFile(file, [handler.stream.fileno()]))
     logging.getLogger().addHandler(handler)
+
+
+def _is_stderr_journal() -> bool:
+    """Compare stderr with the variable of systemd, which children with another stderr inherit."""
+    stream = os.fstat(2)
+    return os.environ.get("JOURNAL_STREAM") == f"{stream.st_dev}:{stream.st_ino}"
 
 
 def _follow(handler: logging.Handler, file: LogFile) -> None:
