@@ -26,7 +26,7 @@ OPEN = """
 READ = """
     status; ls processors; show processor price; top; graph; tree; why price; events; history; trace {call}
     result {call}; find 4711; export; plan -; diff -; whoami; versions shop; logs -n shop
-    alerts ls; alerts rules; alerts channels; errors ls; errors explain; errors show {failed}; queue ls; schedule ls; gate ls; gate show valve
+    alerts ls; alerts rules; errors ls; errors explain; errors show {failed}; queue ls; schedule ls; gate ls; gate show valve
     task ls; task functions price; task code price.echo; data ls rates; user ls; user show {me}; secret ls
     store ls; library ls; library search csv; library show http-request; wait processor price --for ready; db check
 """
@@ -72,6 +72,7 @@ IN_NETWORK = {
 }
 """Commands that an account for one network may use, apart from those of administrators."""
 EVERYWHERE = {
+    Right.READ: "alerts channels",
     Right.OPERATE: """
         agent drain a1; agent resume a1
         agent stop {old}
@@ -133,7 +134,7 @@ sed -i -e "s/description: .*/description: edited $$/" -e "s/return value.*/retur
 """Changes a recipe, or the code of a function, each time in another way."""
 UNRECORDED = frozenset(
     {"call", "send", "replay", "data emit", "schedule fire", "queue peek", "token ls", "gc", "db json",
-     "db dump", "secret reencrypt", "library update", "alerts test"}
+     "db dump", "secret reencrypt", "library update", "alerts test", "alerts channels"}
 )  # fmt: skip
 """Commands that need a right, but only send or read, or find nothing to change here: the history has all others."""
 UNLOCKED = UNRECORDED - {"library update"} | {

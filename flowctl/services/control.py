@@ -214,6 +214,10 @@ class Control:
             if not (account and name in account.sockets):
                 raise
 
+    def may_read_all_networks(self) -> None:
+        """Raise `Denied` if the token or account is limited to networks."""
+        self._check_login(Right.READ, ("",))
+
     def may_read_messages(self, *networks: str) -> None:
         """Check that the user may read the messages in queues of these networks, or of all.
 
@@ -242,6 +246,9 @@ class Control:
 
     def _check_right(self, right: Right, networks: Sequence[str]) -> None:
         self._check_environment(networks)
+        self._check_login(right, networks)
+
+    def _check_login(self, right: Right, networks: Sequence[str]) -> None:
         for network in networks:
             if self.token is not None and not self.token.may(right, network):
                 raise Denied(

@@ -30,7 +30,7 @@ from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
 
 TABLES = sorted({*map(table_name, ALL), "schema_version"})
-SHARED = {"schema_version", "counter", "secret_key", "node", "agent", "scheduler", "library", "retention", "rulebook", "alert_channel", "value_store"}  # fmt: skip
+SHARED = {"schema_version", "counter", "secret_key", "node", "agent", "scheduler", "library", "retention", "rulebook", "value_store"}  # fmt: skip
 """Tables that belong to no network; every account with the right to read sees all of them."""
 VALUES = {
     "canvas.canvas": '{{"network": "{0}"}}',
@@ -104,7 +104,8 @@ def test_two_teams_do_not_see_each_other(two: Team) -> None:
                 two.sql("shop_ana", query)
             continue
         rows = [row for (row,) in two.sql("shop_ana", query)]
-        assert bool(rows) is (table not in ("account_host", "backup", "host", "lease")), table
+        is_hidden = table in ("account_host", "alert_channel", "backup", "host", "lease")
+        assert bool(rows) is not is_hidden, table
         assert table in SHARED or not any("bank" in row for row in rows), (table, rows)
 
 

@@ -15,7 +15,7 @@ from msgspec import structs
 
 from flowctl.base.config import encryption
 from flowctl.base.text.formatting import first_of, plural
-from flowctl.errors import InvalidInput, NotFound, Refused
+from flowctl.errors import Denied, InvalidInput, NotFound, Refused
 from flowctl.model.addresses import Address, address_of
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Entry
@@ -199,7 +199,8 @@ def reencrypt(control: Control) -> tuple[str, list[str]]:
 
     Raises:
         Refused: a key is missing here; nothing was changed.
-        Denied: the account is limited to networks, so that older keys would still be in use.
+        Denied: the account is limited to networks, or may not change the channels for alerts. Older
+            keys would then still be in use.
     """
     control.may_write(Right.DEVELOP)
     newest = _encrypting_key(control)
@@ -207,6 +208,8 @@ def reencrypt(control: Control) -> tuple[str, list[str]]:
     if newest.id not in secret_keys.read(file):
         message = f"{file} does not contain the newest key {newest.id}"
         raise Refused(message, remedy=secret_keys.REMEDY)
+    if any(channel.key_id != newest.id for channel in control.store.alerts.channels()):
+        _check_channels_may_change(control)
     private = secret_keys.PrivateKeys(file)
 
     def with_newest(secret: Secret) -> Secret:
@@ -222,6 +225,14 @@ def reencrypt(control: Control) -> tuple[str, list[str]]:
         message = f"{plural(len(changed), 'secret')} encrypted again"
         change_log.note(control, "update", REENCRYPT, (f"secret-key/{newest.id}",), message)
     return newest.id, [address_of(secret.network, secret.name) for secret in changed]
+
+
+def _check_channels_may_change(control: Control) -> None:
+    try:
+        control.may_write(Right.ADMINISTER)
+    except Denied as error:
+        message = f"a channel for alerts has an older key too, and {error.message}"
+        raise Denied(message, remedy=f"ask an administrator to run: {REENCRYPT}") from None
 
 
 def keys_for_hosts(control: Control) -> str:

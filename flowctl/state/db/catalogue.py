@@ -1138,12 +1138,14 @@ queues.
 """
 _WRITER_REPORTS = reports("split_part(note, '\"', 4)")
 """The note of a batch begins with the names of the worker and its agent: `["w","a",`."""
+_OF_OTHER_NETWORKS = ("network", "adaptor", "alert", CHANGE)
+"""The kinds of events that may name any network or channel, although they belong to no network."""
 EVENT = Declaration(
     table=traffic_tables.EventRow,
     network=InRecord(),
     rights=Rights(
         # Events without a network are those of hosts and schedulers, and of cancelled runs.
-        rows=if_limited(f"{IS_OWN_RECORD} OR (network = '' AND kind <> 'network')"),
+        rows=if_limited(f"{IS_OWN_RECORD} OR (network = '' AND kind NOT IN {_OF_OTHER_NETWORKS})"),
         writes={
             "send": "INSERT",
             "operate": "INSERT, DELETE",
@@ -1469,7 +1471,8 @@ ALERT = Declaration(
     table=traffic_tables.AlertRow,
     network=InColumn(),
     rights=Rights(
-        rows=if_limited(f"network LIKE ANY ({NETWORKS}) OR network = ''"),
+        # The alert about a failing channel may name the recipients.
+        rows=if_limited(f"network LIKE ANY ({NETWORKS}) OR (network = '' AND kind <> 'adaptor')"),
         writes={"scheduler": "INSERT, DELETE"},
     ),
     scope=_visible_alerts,
@@ -1483,12 +1486,12 @@ ALERT = Declaration(
 ALERT_CHANNEL = Declaration(
     table=traffic_tables.AlertChannelRow,
     network=NoNetwork(),
+    # The address of a channel names recipients and networks.
     rights=Rights(
-        writes={
-            "administer everywhere": "INSERT, DELETE",
-            "develop everywhere": "UPDATE (key_id, encrypted)",  # `secret reencrypt`
-        },
+        rows=_IS_UNLIMITED,
+        writes={"administer everywhere": "INSERT, UPDATE (key_id, encrypted), DELETE"},
     ),
+    scope=_no_rows,
     renaming=Kept("A channel that is a socket follows the history of names."),
     deletion=_OF_CLUSTER,
     retention=_HAS_NO_AGE,

@@ -85,7 +85,7 @@ def _open_stored(control: Control, stored: StoredChannel) -> ChannelSource:
     except Refused:
         return ChannelSource(stored.name, fault="its encrypted URL is damaged; set it again")
     source = open_source(control, url, stored.name)
-    # Developers may write the encrypted URL, for `secret reencrypt`, but not the identity.
+    # A change by SQL would leave the former address in the list of channels.
     if source.channel and source.channel.identity != stored.identity:
         return ChannelSource(stored.name, fault="its encrypted URL was replaced; set it again")
     return source

@@ -29,7 +29,12 @@ FORMS = (
 
 
 def list_channels(control: Control) -> list[StoredChannel]:
-    """Return the stored channels, by name."""
+    """Return the stored channels, by name.
+
+    Raises:
+        Denied: the user is limited to networks; a channel names recipients and other networks.
+    """
+    control.may_read_all_networks()
     return list(control.store.alerts.channels())
 
 
@@ -39,7 +44,7 @@ def find(control: Control, name: str) -> StoredChannel:
     Raises:
         NotFound: it does not exist.
     """
-    for channel in control.store.alerts.channels():
+    for channel in list_channels(control):
         if channel.name == name:
             return channel
     raise NotFound("channel", name, remedy="flowctl alerts channels")
