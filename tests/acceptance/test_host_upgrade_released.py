@@ -155,7 +155,8 @@ def test_no_call_is_lost_or_repeated_in_upgrades_that_fail_and_succeed(
             load.flows()
 
             workers = running_workers(store)
-            again = cluster.invoke("host", "upgrade", "-o", "json")
+            again = cluster.invoke("host", "upgrade", "--backups", "none", "-o", "json")
+            assert [record.host for record in store.backups.records()] == [""]
             assert outcomes(again) == {"h1": "unchanged", "h2": "unchanged"}, again.stderr
             assert running_workers(store) == workers
 

@@ -349,7 +349,7 @@ ELSEWHERE = {
     "report": "--out --payloads --since",
     "host install": "--api --backups --key --label --new-authority --path --python --scheduler --servers "
     "--slots --yes",
-    "host upgrade": "--key --path --yes",
+    "host upgrade": "--backups --key --path --yes",
     "host recover": "--from --key --recovery-key --servers --yes",
     "host status": "--key --path",
     "host passwd": "--account --disconnect --dry-run --force --key --management --out --path --yes",

@@ -135,8 +135,8 @@ def install(
         session.settings,
         installation,
         progress.report,
-        requested=_requested_backups(backups, targets),
-        bucket_credentials=bucket_clients.lasting_credentials() if "://" in backups else "",
+        requested=requested_backups(backups, targets),
+        bucket_credentials=bucket_credentials(backups),
     )
     if servers:
         host_commands.await_turn(ctx, [*targets, *servers_addresses])
@@ -206,7 +206,7 @@ def _find_hosts(
     return targets, addresses.resolve_among(names, known)
 
 
-def _requested_backups(text: str, targets: list[HostAddress]) -> BackupPlace | None:
+def requested_backups(text: str, targets: list[HostAddress]) -> BackupPlace | None:
     """Return what `--backups` requests; None without that option."""
     if not text:
         return None
@@ -216,6 +216,11 @@ def _requested_backups(text: str, targets: list[HostAddress]) -> BackupPlace | N
         options = bucket_clients.configured_options(text, buckets.parse(text)[2])
         return BackupPlace(bucket=buckets.with_options(text, options) if options else text)
     return BackupPlace(host=_target_name("--backups", text, targets))
+
+
+def bucket_credentials(text: str) -> str:
+    """Return the credentials that a host gets for the value of `--backups`."""
+    return bucket_clients.lasting_credentials() if "://" in text else ""
 
 
 def _install_hosts(
@@ -302,14 +307,20 @@ def _confirm(
         plan += backups.plan(facts.nightly, facts.hosts)
         warnings += backups.warnings(facts.nightly, facts.hosts)
     show_plan(session, plan, warnings)
-    can_answer = session.flags.is_interactive and sys.stdin.isatty() and sys.stderr.isatty()
     if arriving and facts and facts.is_empty:
         write_stderr(
             "warning: this cluster is empty, and gets no data of the former one\n"
             "try: if the former servers are lost: flowctl host recover --servers HOST\n"
         )
         session.confirm(f"Move {first_of(arriving)} into an empty cluster?", yes=yes)
-    elif plan and can_answer and not (yes or session.flags.quiet):
+    elif plan:
+        confirm_plan(session, yes=yes)
+
+
+def confirm_plan(session: Session, *, yes: bool) -> None:
+    """Ask whether to carry out the plan that was shown, if a user can answer."""
+    can_answer = session.flags.is_interactive and sys.stdin.isatty() and sys.stderr.isatty()
+    if can_answer and not (yes or session.flags.quiet):
         session.confirm("Continue?", yes=False)
 
 

@@ -9,11 +9,12 @@ import typer
 from flowctl.cli.frame.output import print_message
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
-from flowctl.features.hosts.commands import host_commands
+from flowctl.features.hosts.commands import host_commands, host_install
 from flowctl.features.hosts.commands.host_commands import Key, Path
 from flowctl.features.hosts.commands.host_completion import complete_host
-from flowctl.features.hosts.services import host_records
-from flowctl.features.hosts.services.backups import backup_setup
+from flowctl.features.hosts.commands.host_install import Backups
+from flowctl.features.hosts.services import cluster_update, host_records
+from flowctl.features.hosts.services.cluster_update import ClusterUpdate
 from flowctl.features.hosts.services.host_install import WheelSet
 from flowctl.features.hosts.services.host_upgrade import Upgrade
 from flowctl.services.control import Control
@@ -32,6 +33,7 @@ def upgrade(
             autocompletion=complete_host,
         ),
     ] = None,
+    backups: Backups = "",
     key: Key = "",
     path: Path = "",
     yes: Yes = False,
@@ -40,35 +42,39 @@ def upgrade(
 
     No call is interrupted. If the command is, run it again. A host whose daemons do not work with
     the new version returns to its earlier one, unless a migration excludes that, and the remaining
-    hosts keep theirs.
+    hosts keep theirs. An upgrade of all hosts also updates the settings of replicated servers, and
+    gives nightly backups to a cluster that has none.
     """  # noqa: E501
     session = session_of(ctx)
     names = hosts or ["@all"]
     with session.control(allow_older=True) as control:
         targets = host_commands.find_targets(control, names, {"key": key, "path": path})
         host_commands.check_owner(control)
-        host_commands.await_turn(ctx, targets)
-        _confirm_migration(session, control, yes=yes)
+        requested = host_install.requested_backups(backups, targets)
+        is_whole = "@all" in names or requested is not None
+        servers = cluster_update.servers_of(control) if is_whole else []
+        host_commands.await_turn(ctx, [*servers, *targets])
+        progress = host_commands.start_progress(session, targets)
+        update = ClusterUpdate(control, targets, progress.report)
+        if is_whole:
+            update.include_cluster(servers, requested, host_install.bucket_credentials(backups))
+        _confirm(session, control, update, yes=yes)
         wheels = WheelSet(secret_keys=host_commands.secret_keys(session, control))
-        with host_commands.start_progress(session, targets) as progress:
+        with progress:
+            update.update_members()
             outcomes = Upgrade(control, wheels, progress.report).run(targets, progress.end)
+            outcomes = update.set_up_backups(outcomes)
         outcomes = host_records.with_schedulers(control, outcomes)
         unlisted = host_records.unlisted_agents(control) if "@all" in names else ()
         for name in unlisted:
             warning = f"agent {name} is not on the list of hosts, and was not upgraded"
             print_message(session.flags, f"warning: {warning}; add it with `flowctl host install`")
-        _warn_without_backups(session, control)
     host_commands.show_outcomes(session, outcomes)
 
 
-def _warn_without_backups(session: Session, control: Control) -> None:
-    """An upgrade sets none up: their place and their key need the plan of an installation."""
-    if backup_setup.is_missing(control):
-        for _, line in backup_setup.missing_warnings(control.settings):
-            print_message(session.flags, line)
-
-
-def _confirm_migration(session: Session, control: Control, *, yes: bool) -> None:
+def _confirm(session: Session, control: Control, update: ClusterUpdate, *, yes: bool) -> None:
+    plan = list(update.plan())
+    host_install.show_plan(session, plan, update.warnings())
     present, required = database.schema_versions(control)
     if present < required:
         print_message(session.flags, database.CLIENTS_FIRST)
@@ -76,3 +82,5 @@ def _confirm_migration(session: Session, control: Control, *, yes: bool) -> None
             f"Migrate the database from schema {present} to {required}? This cannot be undone.",
             yes=yes,
         )
+    elif plan:
+        host_install.confirm_plan(session, yes=yes)

@@ -11,6 +11,9 @@ from flowctl.model.cluster.backups import KEPT, BackupRecord
 FOLDER = "/var/backups/flowctl"
 TIME = "04:15"
 """In the time zone of the host. systemd would skip a night in which summer time omits it."""
+FORMER_TIME = "03:15"
+"""That of 0.7.0."""
+TIMER = "flowctl-backup.timer"
 NONE = "none"
 """The value of an option that turns something off."""
 
@@ -55,6 +58,12 @@ def choose_place(
 def place_of(record: BackupRecord | None) -> BackupPlace | None:
     """Return the place in a record."""
     return BackupPlace(host=record.host, bucket=record.bucket) if record else None
+
+
+def describe_time(present: str) -> Iterator[str]:
+    """Yield the change of a host whose timer has the `present` time, if this release moves it."""
+    if present == FORMER_TIME:
+        yield f"move the nightly backup from {FORMER_TIME} to {TIME}"
 
 
 def describe(place: BackupPlace, before: BackupPlace | None) -> Iterator[tuple[str, str]]:

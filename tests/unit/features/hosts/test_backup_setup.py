@@ -15,19 +15,19 @@ import pytest
 from msgspec.structs import replace
 
 from flowctl.base.config.settings import Settings, load
-from flowctl.cli.frame.session import Flags, Session
 from flowctl.errors import FlowError, Refused
 from flowctl.features.backup.services import credentials
 from flowctl.features.backup.services.nightly import BackupJob
-from flowctl.features.hosts.commands import host_upgrade
+from flowctl.features.hosts.rules.host_install import HostFacts
 from flowctl.features.hosts.rules.nightly_backups import OFF, TIME, BackupPlace
 from flowctl.features.hosts.rules.servers.facts import ServersFacts
-from flowctl.features.hosts.services import host_access, host_install
+from flowctl.features.hosts.services import host_access, host_install, host_survey
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.backups import backup_timer, cluster_key
-from flowctl.features.hosts.services.backups.backup_setup import BackupSetup
+from flowctl.features.hosts.services.backups.backup_setup import BackupSetup, missing_warnings
+from flowctl.features.hosts.services.cluster_update import ClusterUpdate
 from flowctl.features.hosts.services.host_survey import SurveyedHost
-from flowctl.features.hosts.services.servers import authority
+from flowctl.features.hosts.services.servers import authority, servers_hosts
 from flowctl.features.hosts.services.ssh import Shell
 from flowctl.model.cluster.backups import NIGHTLY, BackupRecord
 from flowctl.model.cluster.hosts import Host
@@ -161,22 +161,61 @@ def test_own_servers_get_backups_by_default_on_a_host_without_the_database(
     assert not default.applies_without_servers(replace(ON_H3, host=""))
 
 
-def test_an_upgrade_names_the_command_that_sets_backups_up(
-    control: Control, tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    def warning(settings: Settings) -> str:
-        upgraded = dataclasses.replace(control, settings=settings)
-        host_upgrade._warn_without_backups(Session(Flags()), upgraded)
-        return capsys.readouterr().err
+def planned_update(
+    control: Control, monkeypatch: pytest.MonkeyPatch, requested: BackupPlace | None, time: str = ""
+) -> tuple[ClusterUpdate, dict[str, TimerHost]]:
+    """Return the update of h2 and h3, whose servers are on three members of 0.7.0."""
 
+    def survey(host: HostAddress, _report: object) -> SurveyedHost:
+        facts = HostFacts(python=(3, 11, 0), path="", hostname="", pip=True)
+        return SurveyedHost(host, host.name, facts, has_services=True)
+
+    def member(address: HostAddress, _report: object) -> SimpleNamespace:
+        facts = ServersFacts(member=address.name, is_complete=True)
+        return SimpleNamespace(name=address.name, facts=facts)
+
+    hosts = {"h2": TimerHost(), "h3": TimerHost()}
+    monkeypatch.setattr(host_survey, "survey", survey)
+    monkeypatch.setattr(servers_hosts, "ServersHost", member)
+    monkeypatch.setattr(host_access, "connect", lambda host, _: nullcontext(hosts[host.name]))
+    control.store.hosts.put([Host(address=name) for name in hosts])
+    update = ClusterUpdate(control, [HostAddress(address=name) for name in hosts], print)
+    update.include_cluster([HostAddress(address=f"m{number}") for number in "123"], requested, "")
+    return update, hosts
+
+
+def test_an_upgrade_offers_backups_and_new_settings(
+    control: Control, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    update, _ = planned_update(control, monkeypatch, None)
+    plan = list(update.plan())
+    assert [host for host, _ in plan] == ["m1", "m2", "m3", "h3", "here"]
+    assert plan[3][1].startswith("back up every night")
+    assert str(credentials.key_file(control.settings)) in plan[4][1]
+    assert list(update.warnings())[-1][1].endswith("add --backups none")
+
+
+def test_an_upgrade_offers_no_backups_after_they_were_declined(
+    control: Control, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for requested in (OFF, None):
+        update, hosts = planned_update(control, monkeypatch, requested)
+        assert [host for host, _ in update.plan()] == ["m1", "m2", "m3"]
+        assert list(update.warnings()) == []
+        update.set_up_backups([])
+        assert [record.host for record in control.store.backups.records()] == [""]
+        assert [host.job for host in hosts.values()] == [BackupJob(), BackupJob()]
+
+
+def test_installed_servers_get_backups_only_with_their_keys(
+    control: Control, tmp_path: Path
+) -> None:
     file = tmp_path / "authority.pem"
     file.write_text(authority.create(NOW).certificate)
     installed = dataclasses.replace(control.settings, state=f"postgresql://h1/x?sslrootcert={file}")
     assert not backup_setup(installed).applies_without_servers(None)
-    assert warning(installed).endswith("try: flowctl host install @all --servers h1\n")
-    assert warning(control.settings).endswith("try: flowctl host install @all\n")
-    control.store.backups.put(ON_H3)
-    assert warning(installed) == ""
+    assert missing_warnings(installed)[-1][1] == "try: flowctl host install @all --servers h1"
+    assert missing_warnings(control.settings)[-1][1] == "try: flowctl host install @all"
 
 
 @pytest.mark.parametrize(

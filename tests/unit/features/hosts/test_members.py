@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from contextlib import nullcontext
 from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
 
+import msgspec
 import pytest
 import yaml
 from cryptography import x509
@@ -23,12 +25,26 @@ from flowctl.features.hosts.commands import host_install, host_recover, servers_
 from flowctl.features.hosts.commands.host import app
 from flowctl.features.hosts.commands.servers_option import ServersCommand
 from flowctl.features.hosts.rules import recovery
-from flowctl.features.hosts.rules.servers import changes, member_files, members, names
+from flowctl.features.hosts.rules.servers import (
+    changes,
+    member_files,
+    member_settings,
+    members,
+    names,
+)
 from flowctl.features.hosts.rules.servers.changes import ServersPlan
 from flowctl.features.hosts.rules.servers.facts import Certificate, ServersFacts
 from flowctl.features.hosts.rules.servers.names import PortState
 from flowctl.features.hosts.services import addresses
-from flowctl.features.hosts.services.servers import authority, server_context
+from flowctl.features.hosts.services.servers import (
+    authority,
+    member_scripts,
+    member_setup,
+    scripts,
+    server_context,
+    setup,
+)
+from flowctl.features.hosts.services.servers.servers_hosts import ServersHosts
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
 THREE = ("h1", "h2", "h3")
@@ -47,6 +63,7 @@ def member(name: str, **difference: Any) -> ServersFacts:
         name, is_begun=True, is_complete=True, was_member=True, member=name, members=THREE,
         url_names=(name,), has_etcd_data=True, clusters=("flowctl",), nodes=(f"flowctl@{name}",),
         member_packages=("patroni",), ports=frozenset({2379, 5432, 5671, 8008}),
+        revision=member_settings.REVISION,
     )  # fmt: skip
     return replace(facts, **difference)
 
@@ -212,7 +229,7 @@ def test_a_new_member_replaces_the_missing_one_and_inherits_its_name() -> None:
     assert namesake["h2"].changes == ()
 
 
-def test_the_plan_warns_of_what_a_replaced_member_can_still_do() -> None:
+def test_the_plan_warns_of_urls_that_name_a_replaced_member() -> None:
     def warnings(*facts: ServersFacts) -> list[str]:
         plans = plan(*facts).values()
         lines = [line for planned in plans for line in members.replacement_warnings(planned)]
@@ -222,11 +239,49 @@ def test_the_plan_warns_of_what_a_replaced_member_can_still_do() -> None:
     assert warnings(*others, fresh("h4")) == [
         "URLs that name h2 fail as soon as h4 has the primary"
     ]
-    assert warnings(*others, fresh("h2")) == [
-        "if the former h2 starts again, it can become a second primary"
-    ]
-    assert warnings(*others, member("h2", is_complete=False)) == []
+    assert warnings(*others, fresh("h2")) == []
     assert warnings(*map(fresh, THREE)) == []
+
+
+@pytest.mark.parametrize("new", [fresh("h2"), fresh("h4"), member("h2", is_complete=False)])
+def test_a_replacement_ends_with_a_new_authority(
+    new: ServersFacts, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def host(facts: ServersFacts) -> Any:
+        def run(script: str, *words: str) -> None:
+            if script == member_scripts.TRUST and words[1] == "only":
+                trusted[facts.hostnames[0]] = words[0]
+
+        name = facts.hostnames[0]
+        return SimpleNamespace(name=name, facts=facts, run=run, report=print, connect=nullcontext)
+
+    def run(_shell: object, script: str, *_words: str, stdin: str = "") -> str:
+        assert script != scripts.RECORD or len(trusted) == len(THREE)
+        return msgspec.json.encode(former).decode() if script == scripts.READ_SECRETS else ""
+
+    trusted: dict[str, str] = {}
+    former = setup.new_secrets()
+    monkeypatch.setattr(setup, "run", run)
+    monkeypatch.setattr(member_setup, "bring_up", lambda _group, _kept: None)
+    facts = (member("h1"), member("h3"), new)
+    servers = ServersHosts([], print)
+    servers.hosts = list(map(host, facts))
+    plans = plan(*facts)
+    assert "former member is refused" in " ".join(plans[new.hostnames[0]].changes)
+    installed = servers.install(plans)
+    assert installed.authority != former.authority.certificate
+    assert trusted == dict.fromkeys(plans, installed.authority)
+
+
+def test_only_members_of_an_earlier_release_get_new_settings() -> None:
+    plans = plan(member("h1", revision=0), member("h2"), member("h3", revision=1000))
+    assert [planned.changes for planned in plans.values()] == [(member_settings.CHANGE,), (), ()]
+    assert not replace(SINGLE, revision=0).is_outdated_member
+
+
+def test_members_on_debian_12_are_warned_of_its_patroni() -> None:
+    assert "Patroni of Debian 12" in next(members.system_warnings(fresh("h1")))
+    assert not list(members.system_warnings(fresh("h1", version="13")))
 
 
 def test_an_update_of_a_library_restarts_no_server_of_a_member() -> None:

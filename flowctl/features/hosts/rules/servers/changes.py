@@ -9,7 +9,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from flowctl.errors import Refused
-from flowctl.features.hosts.rules.servers import names
+from flowctl.features.hosts.rules.servers import member_settings, names
 from flowctl.features.hosts.rules.servers.configuration import (
     AMQP_PORT,
     ERLANG_PORTS,
@@ -96,6 +96,9 @@ class ServersPlan(Struct, frozen=True, kw_only=True):
             origin = "with a copy of the data of the other members"
         yield f"{verb} {self.programs}, {origin}"
         yield from self.open_ports()
+        if self.joins:
+            yield "then replace the key of the authority, so that the former member is refused"
+            yield "for that, restart etcd twice, on one member at a time"
 
     def _later_changes(self) -> Iterator[str]:
         if self.facts.url_names[-1:] != (self.name,):
@@ -108,6 +111,8 @@ class ServersPlan(Struct, frozen=True, kw_only=True):
             yield "restart etcd twice, on one member at a time"
         if self.renewal:
             yield f"renew the certificate of the servers, without a restart: {self.renewal}"
+        if self.facts.is_outdated_member:
+            yield member_settings.CHANGE
         if self.stopped:
             yield f"start {' and '.join(self.stopped)}"
 

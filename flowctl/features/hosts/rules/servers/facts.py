@@ -7,6 +7,8 @@ from datetime import datetime
 
 from msgspec import Struct
 
+from flowctl.features.hosts.rules.servers.member_settings import REVISION
+
 _PREFIX = "flowctl-fact"
 """Tells facts from what the start-up files of a shell print."""
 _VIRTUAL = ("br-", "cali", "cni", "docker", "flannel", "lxc", "lxd", "podman", "veth", "virbr")
@@ -61,6 +63,13 @@ class ServersFacts(Struct, frozen=True, kw_only=True):
     was_member: bool = False
     """Whether flowctl has ever begun to install these packages here."""
     has_etcd_data: bool = False
+    revision: int = 0
+    """That of its `member_settings`."""
+
+    @property
+    def is_outdated_member(self) -> bool:
+        """Whether it is a member whose settings an earlier release has written."""
+        return bool(self.member) and self.is_complete and self.revision < REVISION
 
     @property
     def is_debian_12(self) -> bool:
@@ -98,6 +107,7 @@ def read_facts(output: str) -> ServersFacts:
         member_packages=tuple(values["member-package"]),
         was_member=bool(values["member-files"]),
         has_etcd_data=bool(values["etcd"]),
+        revision=max(map(int, filter(str.isdecimal, values["revision"])), default=0),
     )
 
 

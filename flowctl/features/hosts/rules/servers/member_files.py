@@ -10,7 +10,7 @@ import json
 from collections.abc import Sequence
 from hashlib import sha256
 
-from flowctl.features.hosts.rules.servers import configuration
+from flowctl.features.hosts.rules.servers import configuration, member_settings
 from flowctl.features.hosts.rules.servers.configuration import (
     ETCD_PEER_PORT,
     ETCD_PORT,
@@ -189,6 +189,7 @@ def _shared_settings() -> dict[str, object]:
         "max_slot_wal_keep_size": "4GB",
     }
     return {
+        **member_settings.PATRONI,
         # Patroni demands loop_wait + 2 * retry_timeout <= ttl.
         "ttl": 20,
         "loop_wait": 4,
@@ -196,10 +197,8 @@ def _shared_settings() -> dict[str, object]:
         "primary_start_timeout": 25,
         "synchronous_mode": True,
         "synchronous_mode_strict": True,
-        # Only the synchronous standby is promoted, and it has every commit. With the default of
-        # 1 MiB, uncommitted writes would prevent that.
-        "maximum_lag_on_failover": 1 << 50,
         "postgresql": {
+            **member_settings.POSTGRES,
             "use_pg_rewind": True,
             "remove_data_directory_on_rewind_failure": True,
             "parameters": configuration.POSTGRES_PARAMETERS | limits,

@@ -130,10 +130,15 @@ def replacement_warnings(plan: ServersPlan) -> Iterator[str]:
         yield f"warning: URLs that name {name} fail as soon as {plan.name} has the primary"
         yield f"try: point the name {name} at {plan.name} in DNS"
         yield f"or: change the URLs of senders and colleagues: {edit} FILE"
-    if not (plan.leaving or plan.facts.is_begun):
-        # Patroni knows the leader only by its name, and etcd accepts the former certificate.
-        yield f"warning: if the former {plan.name} starts again, it can become a second primary"
-        yield "try: erase its disk, or afterwards repeat this command with --new-authority"
+
+
+def system_warnings(facts: ServersFacts) -> Iterator[str]:
+    """Yield the known faults of the servers on a member, with their remedy."""
+    if facts.is_debian_12:
+        # https://github.com/patroni/patroni/issues/2738 and 2779, fixed in 3.0.4 and 3.1.0
+        yield "warning: with the Patroni of Debian 12, a new primary can hang after a failover"
+        yield "warning: and a primary that was frozen can take over again, which undoes commits"
+        yield "try: use Debian 13 for members; see docs/reference/servers.md#when-members-fail"
 
 
 def contact_of(plans: Sequence[ServersPlan]) -> ServersPlan:

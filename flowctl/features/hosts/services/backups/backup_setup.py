@@ -33,8 +33,10 @@ from flowctl.features.hosts.services.servers.servers_hosts import ServersHosts
 from flowctl.features.hosts.services.ssh import LONG, Shell
 from flowctl.model.cluster.backups import NIGHTLY, BackupRecord, nightly_of
 from flowctl.services.control import Control
-from flowctl.services.maintenance import database
 from flowctl.services.values import bucket_clients
+
+_BACKUPS_SCHEMA = 51
+"""The first schema version with records of backups."""
 
 
 class BackupSetup:
@@ -286,10 +288,10 @@ class BackupSetup:
             report(f"try: systemctl disable --now {backup_timer.TIMER}")
 
 
-def is_missing(control: Control) -> bool:
-    """Return whether nightly backups were never set up; False before the migration."""
-    present, required = database.schema_versions(control)
-    return present >= required and nightly_of(control.store.backups.records()) is None
+def read_nightly(control: Control) -> BackupRecord | None:
+    """Return the record of the nightly backups, also before a migration; None if there is none."""
+    present, _ = control.store.schema()
+    return nightly_of(control.store.backups.records()) if present >= _BACKUPS_SCHEMA else None
 
 
 def missing_warnings(settings: Settings) -> list[tuple[str, str]]:

@@ -16,6 +16,7 @@ from flowctl.features.hosts.rules.servers.member_files import (
     PEMS,
     VERSION,
 )
+from flowctl.features.hosts.rules.servers.member_settings import REVISION, TIMER
 from flowctl.features.hosts.services.servers.scripts import FUNCTIONS, LOG, WITH_INPUT
 
 _MEMBER_FUNCTIONS = f"""
@@ -119,6 +120,25 @@ given | sed "s/{VERSION}/$version/" | put {PATRONI_FILE} root:postgres 640
 if systemctl is-active --quiet patroni; then
     logged systemctl reload patroni || fail "Patroni did not load its settings"
 fi
+"""
+
+ADD_SHARED_SETTINGS = f"""{_FUNCTIONS}
+control() {{ patronictl -c {PATRONI_FILE} "$@"; }}
+is_added() {{
+    shared=$(control show-config) || return
+    key=${{1%%=*}}
+    echo "$shared" | grep -q "^ *${{key##*.}}:" || control edit-config --force --set "$1"
+}}
+for setting; do
+    await 60 logged is_added "$setting" || fail "Patroni does not accept its settings"
+done
+"""
+"""Takes `KEY=VALUE` for each setting; one that Patroni has keeps its value."""
+
+END_UPDATE = f"""{FUNCTIONS}
+logged systemctl daemon-reload || fail "systemd did not load the units"
+logged systemctl start {TIMER} || fail "{TIMER} did not start"
+echo {REVISION} | put {FOLDER}/revision root 600
 """
 
 RESTART_PATRONI = f"""{_FUNCTIONS}

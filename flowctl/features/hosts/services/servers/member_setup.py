@@ -14,7 +14,13 @@ from hashlib import sha256
 from flowctl.base import failpoints
 from flowctl.base.clock import SystemClock
 from flowctl.errors import Unavailable
-from flowctl.features.hosts.rules.servers import configuration, member_files, members, names
+from flowctl.features.hosts.rules.servers import (
+    configuration,
+    member_files,
+    member_settings,
+    members,
+    names,
+)
 from flowctl.features.hosts.rules.servers.changes import ServersPlan
 from flowctl.features.hosts.services import host_install
 from flowctl.features.hosts.services.addresses import HostAddress
@@ -57,7 +63,9 @@ def bring_up(group: Sequence[Member], kept: ServersSecrets) -> None:
     _on_each(new, _install_packages)
     if new:
         failpoints.reach("servers.packages")
-    _renew([member for member in group if member.plan.renewal and member not in new], kept)
+    # A new member that has joined must trust the others during an interrupted renewal, too.
+    joined = [member for member in group if member not in new or member.plan.facts.has_etcd_data]
+    renew([member for member in joined if member.plan.renewal], kept)
     for member in new:
         member.host.report("configuring the servers for TLS")
         member.host.run(member_scripts.TRUST, kept.authority.certificate, "only")
@@ -69,6 +77,22 @@ def bring_up(group: Sequence[Member], kept: ServersSecrets) -> None:
         _form(group, kept)
     elif any(member.plan.stopped for member in group):
         _on_each(group, _await_postgres)
+    for member in group:
+        if member.plan.is_new or member.plan.facts.is_outdated_member:
+            update_settings(member.host, member.plan.name)
+
+
+def update_settings(host: ServersHost, name: str) -> None:
+    """Give the member with a name the settings of this release; no server restarts.
+
+    Raises:
+        Refused: a step failed; another run continues there.
+    """
+    with host.connect() as shell:
+        shell.report("updating the settings of the member")
+        setup.write_files(shell, member_settings.files(name, member_files.PATRONI_FILE))
+        setup.run(shell, member_scripts.ADD_SHARED_SETTINGS, *member_settings.shared_changes())
+        setup.run(shell, member_scripts.END_UPDATE)
 
 
 def find_primary(hosts: Sequence[ServersHost]) -> ServersHost:
@@ -89,7 +113,7 @@ def _install_packages(member: Member) -> None:
         setup.install_packages(shell, member_files.before_packages(member.plan.name), _PACKAGES)
 
 
-def _renew(renewed: Sequence[Member], kept: ServersSecrets) -> None:
+def renew(renewed: Sequence[Member], kept: ServersSecrets) -> None:
     """Give members new certificates; at each moment, each accepts those of the others."""
     plans = [member.plan for member in renewed]
     may_have_new_key = any(plan.replaces_authority or plan.facts.is_renewing for plan in plans)

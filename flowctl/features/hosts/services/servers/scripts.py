@@ -95,6 +95,7 @@ ls {FOLDER} | facts file
 cat {FOLDER}/names | facts name
 cat {FOLDER}/member | facts member
 cat {FOLDER}/members | facts members
+cat {FOLDER}/revision | facts revision
 cat {FOLDER}/recovering | facts recovering
 for file in {POSTGRES_PEM} {RABBITMQ_PEM}; do
     openssl x509 -in $file -outform DER | base64 -w 0 | facts certificate
@@ -140,7 +141,7 @@ if [ -e {SECRETS} ]; then
         mkdir -p "$aside${{folder%/*}}"
         mv "$folder" "$aside$folder"
     done
-    rm -f {FOLDER}/member {FOLDER}/members {FOLDER}/renewing
+    rm -f {FOLDER}/member {FOLDER}/members {FOLDER}/renewing {FOLDER}/revision
     systemctl reset-failed rabbitmq-server 2>/dev/null || true
 fi
 install -d -m 700 {FOLDER}

@@ -113,6 +113,8 @@ class ServersHosts:
         kept = self._share_secrets(group, recovered)
         if self.is_replicated:
             member_setup.bring_up(group, kept)
+            if any(member.plan.joins for member in group):
+                kept = self._revoke_former_member(group, kept)
         else:
             with hosts[0].connect() as shell:
                 setup.bring_up(shell, group[0].plan, kept)
@@ -151,6 +153,23 @@ class ServersHosts:
             url_names=(*dict.fromkeys(earlier), *present),
             members=present if self.is_replicated else (),
         )
+
+    def _revoke_former_member(
+        self, group: Sequence[Member], kept: ServersSecrets
+    ) -> ServersSecrets:
+        """Replace the key of the authority, and return the secrets with the new one.
+
+        etcd accepts each certificate of the authority, and Patroni knows the primary only by its
+        name. So a replaced host that returns could become a second primary. This needs all three
+        members; the new one is recorded only afterwards, so an interrupted run is repeated.
+        """
+        kept = replace(kept, authority=authority.successor(kept.authority, SystemClock().now()))
+        for member in group:
+            with member.host.connect() as shell:
+                setup.replace_secrets(shell, kept)
+        renewed = [Member(member.host, member.plan.with_new_authority()) for member in group]
+        member_setup.renew(renewed, kept)
+        return kept
 
     def _read_url_names(self) -> Iterator[tuple[str, ...]]:
         for host in self.hosts:

@@ -97,10 +97,15 @@ def share_verifiers(shell: Shell) -> None:
     run(shell, scripts.SHARE_VERIFIERS)
 
 
-def install_packages(shell: Shell, files: Mapping[str, str], packages: str) -> None:
-    """Write files, by path, and then install the packages in a list with spaces."""
+def write_files(shell: Shell, files: Mapping[str, str]) -> None:
+    """Write files, by path, that everyone can read."""
     for path, text in files.items():
         run(shell, scripts.WRITE_FILE, path, "root", "644", stdin=text)
+
+
+def install_packages(shell: Shell, files: Mapping[str, str], packages: str) -> None:
+    """Write files, by path, and then install the packages in a list with spaces."""
+    write_files(shell, files)
     shell.run(["sh", "-ec", scripts.INSTALL_PACKAGES, "sh", *packages.split()], timeout=2 * LONG)
 
 

@@ -1,0 +1,88 @@
+"""The settings of a member that change without a restart, also on servers that are in use."""
+
+from __future__ import annotations
+
+import json
+
+from flowctl.features.hosts.rules.servers.configuration import NAME
+
+REVISION = 1
+"""Increase it after a change in this file; members with a lower one then get these settings."""
+CHANGE = (
+    "update the settings of the member, without a restart: fail over during large writes, "
+    "copy a standby that is too far behind, and always restart a failed server"
+)
+
+PATRONI: dict[str, object] = {
+    # Only the synchronous standby is promoted, and it has every commit. With the default of
+    # 1 MiB, uncommitted writes would prevent that.
+    "maximum_lag_on_failover": 1 << 50,
+}
+POSTGRES: dict[str, object] = {
+    # Commits may be waiting for a new copy, which by default first waits minutes for a checkpoint.
+    "basebackup": {"checkpoint": "fast"},
+}
+"""Both are added to the settings that Patroni shares, unless the administrator has set them."""
+
+TIMER = "flowctl-standby.timer"
+_UNITS = "/etc/systemd/system"
+_SCRIPT = "/usr/local/lib/flowctl-standby.sh"
+_HEADING = "# Written by `flowctl host install`, and again by `flowctl host upgrade`.\n"
+
+COPY_STALE_STANDBY = f"""{_HEADING}\
+# A standby whose next changes the primary has removed never catches up, and Patroni leaves it so.
+# Commits then stop as soon as the other standby does. Takes the settings of Patroni, and a name.
+# Postgres tries every five seconds; a single failure can occur during a failover.
+failure='could not receive data from WAL stream: ERROR: .* has already been removed'
+count=$(journalctl --quiet --unit patroni --since -30s --output cat | grep -c "$failure")
+[ "$count" -ge 4 ] || exit 0
+echo "<4>this standby is too far behind, and copies the database again"
+exec patronictl -c "$1" reinit --force {NAME} "$2"
+"""
+
+
+def shared_changes() -> list[str]:
+    """Return the shared settings as `patronictl edit-config --set` takes them."""
+    nested = {f"postgresql.{key}": value for key, value in POSTGRES.items()}
+    return [f"{key}={json.dumps(value)}" for key, value in (PATRONI | nested).items()]
+
+
+def files(name: str, patroni_file: str) -> dict[str, str]:
+    """Return the files of the member with a name, by path."""
+    restarted = f"{_HEADING}[Unit]\nStartLimitIntervalSec=0\n"
+    return {
+        f"{_UNITS}/etcd.service.d/flowctl-restart.conf": f"""{restarted}\
+[Service]
+# If tasks use up the memory, the kernel should end them first.
+OOMScoreAdjust=-500
+""",
+        f"{_UNITS}/patroni.service.d/flowctl-restart.conf": f"""{restarted}\
+Wants={TIMER}
+[Service]
+# Postgres recovers from the loss of one process; by default, systemd would stop Patroni, too.
+OOMPolicy=continue
+""",
+        _SCRIPT: COPY_STALE_STANDBY,
+        f"{_UNITS}/flowctl-standby.service": f"""{_HEADING}\
+[Unit]
+Description=flowctl standby: copies the database again if it is too far behind
+
+[Service]
+Type=oneshot
+ExecStart=/bin/sh {_SCRIPT} {patroni_file} {name}
+TimeoutStartSec=120
+SyslogLevel=notice
+LogLevelMax=notice
+""",
+        f"{_UNITS}/{TIMER}": f"""{_HEADING}\
+[Unit]
+Description=flowctl standby: while Patroni runs
+PartOf=patroni.service
+
+[Timer]
+# Longer than the time that the script looks back, or it would interrupt its own copy.
+OnActiveSec=40
+OnUnitInactiveSec=40
+AccuracySec=1
+""",
+    }
