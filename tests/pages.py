@@ -11,7 +11,7 @@ PAGES = sorted(
     {
         *ROOT.glob("*.md"),
         *DOCS.rglob("*.md"),
-        *(path for folder in ("flowctl", "agentd", "schedulerd", "recipes", "tests/bench")
+        *(path for folder in ("flowctl", "agentd", "schedulerd", "recipes", "tests")
           for path in (ROOT / folder).rglob("README.md") if ".venv" not in path.parts),
     }
 )  # fmt: skip

@@ -1,4 +1,4 @@
-"""The examples of each page of the manual do what it shows; CONTRIBUTING.md has the conventions."""
+"""The examples of each page of the manual do what it shows; tests/README.md has the conventions."""
 
 import importlib
 import os

@@ -14,9 +14,9 @@ VARIABLE = re.compile(r"\bFLOWCTL_[A-Z][A-Z_]*[A-Z]\b")
 ELSEWHERE = {
     "FLOWCTL_ANSWERS": "docs/reference/functions.md",
     "FLOWCTL_ENVIRONMENT": "docs/reference/environments.md",
-    "FLOWCTL_FAILPOINT": "CONTRIBUTING.md",
+    "FLOWCTL_FAILPOINT": "tests/README.md",
     "FLOWCTL_FILES": "docs/reference/projects.md",
-    "FLOWCTL_TIME_SCALE": "CONTRIBUTING.md",
+    "FLOWCTL_TIME_SCALE": "tests/README.md",
 }
 """Variables that are not settings of flowctl, and the page that describes them."""
 INTERNAL = {
