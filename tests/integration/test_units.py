@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from agentd.daemon import IDLE_TICK
+from flowctl.features.hosts.services.systemd_units import SHUTDOWN
 from tests.systemd import analyze, complaints
 
 pytestmark = pytest.mark.slow("systemd")
@@ -73,8 +74,19 @@ def test_workers_outlive_their_agent() -> None:
     assert "KillMode" not in _service("flowctl-schedulerd.service")
 
 
-def test_the_scheduler_does_not_wait_for_the_broker_whose_outage_it_reports() -> None:
-    lines = (UNITS / "flowctl-schedulerd.service").read_text().splitlines()
-    after = " ".join(line for line in lines if line.startswith("After="))
-    assert "postgresql" in after
-    assert "rabbitmq" not in after
+def _units_in(name: str, key: str) -> set[str]:
+    lines = re.findall(f"^{key}=(.*)$", (UNITS / name).read_text(), flags=re.MULTILINE)
+    return set(" ".join(lines).split())
+
+
+@pytest.mark.parametrize("name", LIMITS)
+def test_daemons_start_without_the_servers_but_stop_before_them(name: str) -> None:
+    servers = {f"{unit}.service" for unit in ("postgresql", "patroni", "rabbitmq-server")}
+    assert _units_in(name, "After").isdisjoint({*servers, "etcd.service", SHUTDOWN})
+    assert SHUTDOWN in _units_in(name, "Wants")
+    assert servers <= _units_in(SHUTDOWN, "After")
+    assert name in _service(SHUTDOWN)["ExecStop"]
+
+
+def test_systemd_accepts_the_unit_that_orders_a_shutdown() -> None:
+    assert complaints(UNITS / SHUTDOWN) == []

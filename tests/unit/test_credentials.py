@@ -44,7 +44,7 @@ def root(tmp_path: Path) -> Path:
 
 
 def unit_in(root: Path) -> str:
-    (file,) = systemd_units.install(["agentd"], root=root)
+    file, _ = systemd_units.install(["agentd"], root=root)
     return file.read_text()
 
 
@@ -61,7 +61,7 @@ def test_daemon_prefers_its_dedicated_files(root: Path, tmp_path: Path) -> None:
     files = {f"/{file.relative_to(root)}": file.read_text() for file in root.rglob("flowctl*.*")}
     settings = load(unit_variables(unit_in(root), tmp_path, files))
     assert (settings.state, settings.broker) == (own["state"], own["broker"])
-    (file,) = systemd_units.install(["schedulerd"], root=root)
+    file, _ = systemd_units.install(["schedulerd"], root=root)
     assert load(unit_variables(file.read_text(), tmp_path, files)).state == URLS["state"]
 
 
@@ -95,7 +95,7 @@ def test_standalone_installation_uses_embedded_servers(tmp_path: Path) -> None:
     "name", ["flowctl-agentd.service", "flowctl-schedulerd.service", "flowctl-api.service"]
 )
 def test_systemd_takes_every_line_of_an_installed_unit(root: Path, name: str) -> None:
-    (file,) = systemd_units.install(
+    file, _ = systemd_units.install(
         [name.removeprefix("flowctl-").removesuffix(".service")], root=root
     )
     assert complaints(file) == []

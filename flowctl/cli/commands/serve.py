@@ -2,23 +2,48 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from contextlib import suppress
 from typing import Annotated
 
 import typer
 
-from flowctl.base.daemons import log
+from flowctl.base.daemons import log, systemd
+from flowctl.base.system.polling import poll
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.listening import BehindProxy, Certificate, Key, is_unencrypted
 from flowctl.cli.frame.output import print_message
-from flowctl.cli.frame.session import session_of
-from flowctl.errors import InvalidInput, Misconfigured
+from flowctl.cli.frame.session import Session, session_of
+from flowctl.errors import Denied, InvalidInput, Misconfigured, StateUnavailable
 from flowctl.recipe.syntax.times import seconds
 from flowctl.recipe.syntax.units import parse_size
 from flowctl.services.access import accounts
 
 app = command_app()
+_log = logging.getLogger(__name__)
+
+
+def _wait_for_database(session: Session) -> None:
+    """Create or check the database, as soon as it answers; without it no token is known."""
+    reported = ""
+    for _ in poll(1.0):
+        try:
+            with session.control() as control:
+                accounts.check_logins_possible(control)
+        except StateUnavailable as error:
+            is_file = session.settings.state.startswith("sqlite:")
+            if is_file or isinstance(error, Denied | Misconfigured):
+                raise
+            sentence = f"waiting: {error}"
+        else:
+            systemd.notify(systemd.status(""))
+            return
+        if sentence != reported:
+            _log.warning("%s", sentence)
+        reported = sentence
+        # systemd kills a unit that is not ready in time.
+        systemd.notify(systemd.READY, systemd.WATCHDOG, systemd.status(sentence))
 
 
 def _body_size(text: str) -> int:
@@ -99,9 +124,8 @@ def serve(
             "warning: tokens are sent unencrypted; "
             "add --certificate, or --behind-proxy if a proxy adds TLS",
         )
-    with session.control() as control:  # creates or checks the database
-        accounts.check_logins_possible(control)
     log.set_up(session.settings.log_level, session.settings.log_format)
+    _wait_for_database(session)
     log.follow_file(session.settings.paths.logs)
     limits = Limits(body=body, wait=seconds(max_wait), requests=max_requests)
     options = ServerOptions(host, port, certificate, key, limits, origins)

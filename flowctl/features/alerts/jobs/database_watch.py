@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-TURN = 300.0
+TURN = 30.0
 """Seconds between the reports of two schedulers about one outage."""
 _SUBJECT: Subject = ("database", "", "database", "unreachable")
 _INTERVAL = 5.0

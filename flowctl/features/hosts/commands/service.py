@@ -52,6 +52,9 @@ def install(
     if show:
         texts = [text for program in selected for text in _unit_texts(program)]
         emit("\n".join(texts))
+        if selected != [systemd_units.PODMAN]:
+            shared = systemd_units.find_file(systemd_units.SHUTDOWN)
+            print_message(session.flags, f"if this host runs servers, also install {shared}")
         return
     names = ", ".join(systemd_units.unit_name(program) for program in selected)
     if root == Path("/"):

@@ -30,6 +30,8 @@ _PODMAN_FILES: dict[str, str] = {
     "flowctl-agentd.service.d/podman.conf": "flowctl-podman.conf",
 }
 """The files of this service below `TARGET`, with their names in this installation."""
+SHUTDOWN = "flowctl-shutdown.service"
+"""The unit that all daemons share: at a shutdown, it keeps the servers until they have ended."""
 TARGET = Path("/etc/systemd/system")
 CONFIG = Path("/etc/flowctl/config.toml")
 USER = "flowctl"
@@ -182,6 +184,8 @@ def install(
     texts: dict[str, str] = {}
     for program in programs:
         texts |= texts_of(program, options if program == "agentd" else None, root=root)
+    if set(programs) - {PODMAN}:
+        texts[SHUTDOWN] = find_file(SHUTDOWN).read_text()
     folder = root / TARGET.relative_to("/")
     if enable and root == Path("/"):
         _check_systemd()
@@ -266,6 +270,9 @@ def uninstall(programs: Sequence[str], *, root: Path = Path("/")) -> list[Path]:
     """Stop and disable the units and remove their files; return those that were there."""
     folder = root / TARGET.relative_to("/")
     files = [folder / name for program in programs for name in files_of(program)]
+    others = set(SERVICES) - {PODMAN, *programs}
+    if not any((folder / unit_name(program)).exists() for program in others):
+        files.append(folder / SHUTDOWN)
     present = [file for file in files if file.exists()]
     if present and root == Path("/"):
         units = [file.name for file in present if file.parent == folder]

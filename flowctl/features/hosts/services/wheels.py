@@ -45,9 +45,10 @@ def own() -> Wheel:
     root = Path(flowctl.__file__).parents[1]
     data = f"{_escape_name(installed)}-{flowctl.__version__}.data/data/share/flowctl/systemd"
     files = {name: text for package in _OWN for name, text in _tree(root, package)}
+    names = [systemd_units.SHUTDOWN]
     for program in systemd_units.SERVICES:
-        for name in systemd_units.files_of(program).values():
-            files[f"{data}/{name}"] = systemd_units.find_file(name).read_bytes()
+        names += systemd_units.files_of(program).values()
+    files |= {f"{data}/{name}": systemd_units.find_file(name).read_bytes() for name in names}
     return _pack(installed, flowctl.__version__, files)
 
 

@@ -68,11 +68,20 @@ def test_uninstalling_keeps_files_of_the_administrator(units: Path) -> None:
     assert len(systemd_units.uninstall(["podman"], root=units.parents[2])) == 3
     assert sorted(path.name for path in units.rglob("*") if path.is_file()) == [
         "flowctl-agentd.service",
+        systemd_units.SHUTDOWN,
         own.name,
     ]
     own.unlink()
     install(units, "podman")
     systemd_units.uninstall(systemd_units.SERVICES, root=units.parents[2])
+    assert list(units.iterdir()) == []
+
+
+def test_the_order_of_a_shutdown_stays_until_the_last_daemon_is_removed(units: Path) -> None:
+    install(units, "agentd", "schedulerd")
+    systemd_units.uninstall(["schedulerd"], root=units.parents[2])
+    assert (units / systemd_units.SHUTDOWN).exists()
+    systemd_units.uninstall(["agentd"], root=units.parents[2])
     assert list(units.iterdir()) == []
 
 
