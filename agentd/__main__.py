@@ -17,6 +17,8 @@ from pathlib import Path
 from queue import SimpleQueue
 from urllib.parse import quote
 
+from msgspec import structs
+
 import flowctl
 from agentd import environments
 from agentd.daemon import Daemon
@@ -144,8 +146,9 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
         inbox,
         clock=clock,
         folder=settings.paths.data,
-        measure_host=lambda folder: measure_host(
-            folder, host_offer.current(), copies.current(), settings.allowed_users
+        measure_host=lambda folder: structs.replace(
+            measure_host(folder, host_offer.current(), copies.current(), settings.allowed_users),
+            heartbeat_interval=options.interval,
         ),
         extensions=extensions.current,
         set_requests=log_server.set_requests,

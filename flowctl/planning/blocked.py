@@ -11,7 +11,7 @@ from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Agent, Deployment
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import AgentStatus, Desired, ProcessorStatus
-from flowctl.planning import findings
+from flowctl.planning import findings, liveness
 from flowctl.planning.desired_concurrency import is_eligible, target_concurrency
 
 
@@ -56,7 +56,8 @@ def absent_agent(
     has_scheduler: bool,
 ) -> Finding | None:
     """Return which agent of these deployments does not respond, unless its work will move."""
-    known = {agent.name: agent for agent in agents}
+    observed = liveness.with_overdue(agents, now, has_scheduler=has_scheduler)
+    known = {agent.name: agent for agent in observed}
     has_other = has_scheduler and any(agent.status is AgentStatus.RUNNING for agent in agents)
     for deployment in deployments:
         is_moved = has_other and not deployment.pinned
@@ -65,9 +66,9 @@ def absent_agent(
             continue
         agent = known.get(deployment.agent)
         if agent is None:
-            return replace(findings.NO_AGENT, text=f"there is no agent {deployment.agent}")
+            return replace(findings.no_agent(agents), text=f"there is no agent {deployment.agent}")
         if agent.status is AgentStatus.STOPPED:
-            return replace(findings.NO_AGENT, text=f"agent {agent.name} is stopped")
-        if silent := findings.silent_agent(agent, now, has_scheduler=has_scheduler):
+            return replace(findings.no_agent([agent]), text=f"agent {agent.name} is stopped")
+        if silent := findings.silent_agent(agent):
             return silent
     return None

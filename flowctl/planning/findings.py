@@ -8,11 +8,12 @@ checks.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 
 from msgspec.structs import replace
 
+from flowctl.base.daemons.systemd import START_AGENT, START_SCHEDULER
 from flowctl.base.text.formatting import age, duration, first_of, plural
 from flowctl.model.addresses import (
     QueueName,
@@ -33,6 +34,7 @@ from flowctl.model.calls.joining import IncompleteJoins
 from flowctl.model.cluster.alerts import Alert
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Worker
+from flowctl.model.cluster.hosts import Host
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import AgentStatus, Desired, WorkerStatus
 from flowctl.planning import extension_findings, written_copies
@@ -58,34 +60,36 @@ JOIN_CAUSES = {
     "": f"no value for {duration(LONG_JOIN.total_seconds())} or more",
 }
 """Why joins are reported, by the state of their runs."""
-_SILENCE = timedelta(seconds=10)
-"""Time without a heartbeat after which an agent counts as absent, while no scheduler monitors it.
-"""
 _RENEWAL = timedelta(days=30)
 """Time before its expiry from which a certificate should be renewed."""
-
-NO_SCHEDULER = Finding(
-    "scheduler",
-    Severity.ERROR,
-    "no active scheduler: no workers are placed, no schedules run",
-    "flowctl up, or start schedulerd",
-)
-NO_AGENT = Finding(
-    "agents",
-    Severity.ERROR,
-    "no running agent: no workers are started or restarted",
-    "flowctl up, or start agentd on a host",
-)
 
 # Daemons and servers
 
 
-def missing_daemons(leader: Lease | None, agents: Iterable[Agent]) -> list[Finding]:
+def no_scheduler(agents: Iterable[Agent]) -> Finding:
+    """Return the finding that no scheduler leads; the agents show how daemons are started here."""
+    remedy = "flowctl up, or start schedulerd"
+    if any(agent.resources.is_service for agent in agents):
+        remedy = f"a standby takes over within seconds; otherwise, on its host: {START_SCHEDULER}"
+    text = "no active scheduler: no workers are placed, no schedules run"
+    return Finding("scheduler", Severity.ERROR, text, remedy)
+
+
+def no_agent(agents: Iterable[Agent]) -> Finding:
+    """Return the finding that none of these agents runs."""
+    remedy = "flowctl up, or start agentd on a host"
+    if any(agent.resources.is_service for agent in agents):
+        remedy = f"on a host: {START_AGENT}"
+    text = "no running agent: no workers are started or restarted"
+    return Finding("agents", Severity.ERROR, text, remedy)
+
+
+def missing_daemons(leader: Lease | None, agents: Sequence[Agent]) -> list[Finding]:
     """Return which daemons are missing, so that nothing is placed or executed."""
-    return list(filter(None, (None if leader else NO_SCHEDULER, missing_agent(agents))))
+    return list(filter(None, (None if leader else no_scheduler(agents), missing_agent(agents))))
 
 
-def missing_agent(agents: Iterable[Agent]) -> Finding | None:
+def missing_agent(agents: Sequence[Agent]) -> Finding | None:
     """Return why no agent accepts new workers; None if one does."""
     drained = ""
     for agent in agents:
@@ -94,32 +98,42 @@ def missing_agent(agents: Iterable[Agent]) -> Finding | None:
         if (agent.status, agent.requested_status) == (AgentStatus.DRAINING, Desired.PAUSED):
             drained = drained or agent.name
     if not drained:
-        return NO_AGENT
+        return no_agent(agents)
     text = "all running agents are drained: no new workers are placed"
     return Finding("agents", Severity.ERROR, text, f"flowctl agent resume {drained}")
 
 
-def silent_agent(agent: Agent, now: datetime, *, has_scheduler: bool) -> Finding | None:
-    """Return a finding if an agent should send heartbeats, but does not."""
-    is_overdue = not has_scheduler and now - agent.heartbeat_at > _SILENCE
+def silent_agent(agent: Agent, hosts: Iterable[Host] = ()) -> Finding | None:
+    """Return a finding if an agent is suspect or lost; `hosts` are those of `flowctl host`."""
     if agent.status is AgentStatus.LOST:
         state = "is lost: no heartbeat, its work moves to other agents where possible"
     elif agent.status is AgentStatus.SUSPECT:
         state = "is suspect: no heartbeat, its work has not moved yet"
-    elif is_overdue and agent.status is not AgentStatus.STOPPED:
-        state = "does not respond"
     else:
         return None
     text = f"agent {agent.name} {state}"
-    remedy = f"start agentd there, or if the host is gone: flowctl agent rm {agent.name}"
+    remedy = _agent_remedy(agent, hosts)
     return Finding("agents", Severity.ERROR, text, remedy, kind="agent", name=agent.name)
 
 
+def _agent_remedy(agent: Agent, hosts: Iterable[Host]) -> str:
+    host = next((host for host in hosts if host.agent_name == agent.name), None)
+    if agent.resources.is_service:
+        start = f"boot its host, or run there: {START_AGENT}"
+    elif host:
+        start = f"flowctl host install {host.name} starts it"
+    else:
+        return f"start agentd there, or if the host is gone: flowctl agent rm {agent.name}"
+    if host is None:
+        return start
+    return f"{start}; if the host is gone for good: flowctl host remove {host.name} --force"
+
+
 def of_agent(
-    agent: Agent, workers: Iterable[Worker], now: datetime, *, has_scheduler: bool
+    agent: Agent, workers: Iterable[Worker], hosts: Iterable[Host] = ()
 ) -> Iterator[Finding]:
     """Yield the findings about an agent and its host; `workers` may include those of others."""
-    if silent := silent_agent(agent, now, has_scheduler=has_scheduler):
+    if silent := silent_agent(agent, hosts):
         yield silent
     if agent.status is not AgentStatus.RUNNING:
         return  # what it reported last is out of date

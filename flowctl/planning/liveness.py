@@ -1,20 +1,24 @@
 """Detects silent agents.
 
 Silence is measured by the observer, from the moment it saw the last heartbeat change. So clocks of
-other hosts do not matter, and a new leader gives every agent a full grace period.
+other hosts do not matter, and a new leader gives every agent a full grace period. Users do
+not wait for that: see `with_overdue`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.states import AgentStatus
 
 _MONITORED = frozenset({AgentStatus.STARTING, AgentStatus.RUNNING, AgentStatus.DRAINING})
+_LATE = 8.0
+"""Seconds by which a heartbeat may be late before users see its agent as suspect."""
 
 
 class LastBeat(Struct, frozen=True):
@@ -41,6 +45,24 @@ def record_beats(
         same = known is not None and known.beat_at == beat_at
         fresh[name] = known if known is not None and same else LastBeat(beat_at, now)
     return fresh
+
+
+def with_overdue(agents: Sequence[Agent], now: datetime, *, has_scheduler: bool) -> list[Agent]:
+    """Return agents, with those whose heartbeat is overdue as suspect.
+
+    After a failover of the database or of the scheduler, the leader needs longer to mark them.
+    While there is a leader, an agent is compared with the others: if all are silent, the database
+    was probably down, and the leader decides.
+    """
+    if has_scheduler:
+        now = min(now, max((agent.heartbeat_at for agent in agents), default=now))
+    return [
+        replace(agent, status=AgentStatus.SUSPECT)
+        if agent.status in _MONITORED
+        and (now - agent.heartbeat_at).total_seconds() > agent.resources.heartbeat_interval + _LATE
+        else agent
+        for agent in agents
+    ]
 
 
 def judge(

@@ -20,7 +20,7 @@ from flowctl.services.control import Control
 log = logging.getLogger(__name__)
 
 INTERVAL = 5.0
-LOST_AFTER = 20.0
+LOST_AFTER = 12.0
 """Seconds without a heartbeat after which a scheduler is listed as lost."""
 
 

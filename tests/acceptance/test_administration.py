@@ -46,7 +46,7 @@ def test_restore_and_doctor_name_what_a_backup_lacks(team: Team, tmp_path: Path)
     stores.beat(team.owner, "host")
     assert not {"passwords", "secrets", "agents"} & warnings_of(first).keys()
     team.sql(OWNER, "UPDATE agent SET heartbeat_at = heartbeat_at - 60000000")
-    assert warnings_of(first)["agents"] == "agent host does not respond"
+    assert warnings_of(first)["agents"].startswith("agent host is suspect")
     first.flowctl("backup", str(tmp_path / "backup"))
 
     output = second.invoke("recover", str(tmp_path / "backup"), "--replace", "-y").stderr

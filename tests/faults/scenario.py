@@ -167,10 +167,10 @@ class Site:
         self._producer.stopping.set()
         self._producer.join()
 
-    def nothing_is_lost(self, status: str = "^no problems") -> None:
+    def nothing_is_lost(self, status: str = "^no problems", *, code: int = 0) -> None:
         """Check that the cluster works and that each accepted message has exactly one result."""
         self.catches_up()
-        self.reports(status, code=0)
+        self.reports(status, code=code)
         self._stop_load()
         self._wait_for_results("the rest")
         messages.drain(self.control)

@@ -60,7 +60,7 @@ def test_broker_node_is_killed(
             )
             node.kill()
             site.catches_up()
-            site.reports(f"^- RabbitMQ on .*:{node.port} does not respond", code=0)
+            site.reports(f"^! RabbitMQ on .*:{node.port} does not respond")
             node.start()
             until(lambda node=node: node.running_nodes() == 3, "the node has joined")
         site.begin("all nodes run")
@@ -80,7 +80,7 @@ def test_broker_node_is_silent(
         node.pause()  # its connections stay open, as after a power cut
         with drop_packets(ports=(node.port,)):
             site.catches_up()
-            site.nothing_is_lost(f"^- RabbitMQ on .*:{node.port} does not respond")
+            site.nothing_is_lost(f"^! RabbitMQ on .*:{node.port} does not respond", code=8)
 
 
 @pytest.mark.parametrize("is_silent", [False, True], ids=["crashed", "silent"])
@@ -98,4 +98,4 @@ def test_postgres_failover(tmp_path: Path, broker: RabbitServer, is_silent: bool
             site.begin("the standby is promoted")
             site.catches_up()
             assert site.flowctl("scale", "one=2", "--wait").returncode == 0
-            site.nothing_is_lost(f"^- Postgres on .*:{primary.port} does not respond")
+            site.nothing_is_lost(f"^! Postgres on .*:{primary.port} does not respond", code=8)

@@ -15,7 +15,7 @@ from flowctl.features.monitoring.jobs import server_members
 from flowctl.features.monitoring.jobs.alerts import AlertMonitor
 from flowctl.features.monitoring.jobs.event_adaptors import Adaptors
 from flowctl.features.monitoring.rules.server_findings import ASYNCHRONOUS
-from flowctl.features.monitoring.services import doctor, servers, status
+from flowctl.features.monitoring.services import doctor, overview, servers, status
 from flowctl.model.cluster.findings import Severity
 from flowctl.services.control import Control, open_control
 from flowctl.services.leader.flow_cache import FlowCache
@@ -187,6 +187,10 @@ def test_the_nodes_of_rabbitmq_are_checked(tmp_path: Path, rabbit_server: Rabbit
         url = with_port(rabbit.url, rabbit.port, port)
         with opened(tmp_path, broker=url) as control:
             assert notes(control) == [f"RabbitMQ on 127.0.0.1:{port} does not respond"]
+            (finding,) = (
+                item for item in overview.read(control).findings if item.check == "members"
+            )
+            assert finding.sentence in status.read(control).problems
     with rabbit.administrator("watcher") as url, opened(tmp_path, broker=url) as control:
         assert checked(control, api) == []
         until(lambda: servers.survey(control, api, 60).members[0].disk_free, "its disk is measured")

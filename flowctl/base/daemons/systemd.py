@@ -15,6 +15,7 @@ WATCHDOG = "WATCHDOG=1"
 EXTEND_TIMEOUT = "EXTEND_TIMEOUT_USEC=30000000"
 """Requests another 30 seconds to stop."""
 START_AGENT = "systemctl start flowctl-agentd"
+START_SCHEDULER = "systemctl start flowctl-schedulerd"
 
 
 def notify(*words: str, environ: Mapping[str, str] | None = None) -> bool:

@@ -68,6 +68,8 @@ class Resources(Struct, frozen=True, kw_only=True):
     """The networks whose lasting folder on this host is not empty."""
     is_service: bool = False
     """Whether systemd runs the agent."""
+    heartbeat_interval: float = 2.0
+    """Seconds between the heartbeats of the agent."""
     users: TaskUsers | None = None
     """None if the agent is too old to report them."""
 

@@ -32,6 +32,8 @@ class Member(Struct, frozen=True, kw_only=True):
     is_asynchronous: bool = False
     """Whether it is a primary that commits without waiting for any of the standbys in the URL."""
     disk_free: int | None = None
+    is_installed: bool = False
+    """Whether it belongs to replicated servers that flowctl has installed."""
 
     @property
     def name(self) -> str:

@@ -16,12 +16,12 @@ def _list_nodes(control: Control, _selection: Selection) -> Table:
 
 def _describe_node(control: Control, name: str) -> Sheet:
     node = fleet.node(control, name)
-    agents = [agent for agent in fleet.agents(control) if agent.node == node.name]
+    agents = [agent for agent in fleet.observed_agents(control) if agent.node == node.name]
     return fleet_views.node_sheet(node, agents, control.clock.now())
 
 
 def _list_agents(control: Control, _selection: Selection) -> Table:
-    agents = fleet.agents(control)
+    agents = fleet.observed_agents(control)
     return fleet_views.agents(
         agents, control.clock.now(), reserved.unreserved_offers(control, agents)
     )
@@ -31,14 +31,13 @@ def _describe_agent(control: Control, name: str) -> Sheet:
     from flowctl.output.render.cluster.health import with_findings
     from flowctl.planning import findings
 
-    agent = fleet.agent(control, name)
+    agent = fleet.observed_agent(control, name)
     now = control.clock.now()
     deployments, workers = fleet.agent_assignments(control, name)
     workers = fleet.with_releases(control, workers)
     unreserved = reserved.unreserved_offers(control, [agent])
     sheet = fleet_views.agent_sheet(agent, deployments, workers, now, unreserved)
-    has_scheduler = fleet.leader(control) is not None
-    return with_findings(sheet, findings.of_agent(agent, workers, now, has_scheduler=has_scheduler))
+    return with_findings(sheet, findings.of_agent(agent, workers, fleet.hosts(control)))
 
 
 def _list_schedulers(control: Control, _selection: Selection) -> Table:

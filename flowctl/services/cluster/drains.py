@@ -65,7 +65,7 @@ def check_empty(control: Control, name: str) -> ConditionState:
         remedy = f"flowctl agent drain {name} --move"
         return ConditionState(False, f"{sentence}: its drain was cancelled", remedy, 0.0)
     if fleet.leader(control) is None:
-        missing = findings.NO_SCHEDULER
+        missing = findings.no_scheduler([agent])
         return ConditionState(False, f"{sentence}; {missing.text}", missing.remedy, 4 * GRACE)
     if any(deployment.requested_status is Desired.REMOVED for deployment in left):
         return ConditionState(False, sentence + _awaited_calls(control, name))

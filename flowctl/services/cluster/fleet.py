@@ -14,7 +14,9 @@ from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Node, Schedule
 from flowctl.model.cluster.hosts import Host
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import GONE, Desired
+from flowctl.planning import liveness
 from flowctl.services import change_log
+from flowctl.services.cluster import ended_agents
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, split
 from flowctl.services.waiting import ConditionState
@@ -41,6 +43,20 @@ def node(control: Control, name: str) -> Node:
 def agents(control: Control) -> list[Agent]:
     """Return all agents."""
     return list(control.store.fleet.agents())
+
+
+def observed_agents(control: Control) -> list[Agent]:
+    """Return all agents as users see them: suspect, if the scheduler has yet to notice that."""
+    now = control.clock.now()  # first: a read that waits for the database makes no agent overdue
+    has_scheduler = leader(control) is not None
+    observed = liveness.with_overdue(agents(control), now, has_scheduler=has_scheduler)
+    return ended_agents.mark(control.settings.paths, observed)
+
+
+def observed_agent(control: Control, name: str) -> Agent:
+    """Return one of `observed_agents`; raises as `agent` does."""
+    named = [candidate for candidate in observed_agents(control) if candidate.name == name]
+    return named[0] if named else agent(control, name)
 
 
 def agent(control: Control, name: str) -> Agent:

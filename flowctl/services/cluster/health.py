@@ -262,7 +262,7 @@ def _find_blocked(
         if not has_scheduler and (
             blocked.needs_scheduler(processor) or _must_move(control, processor, agents)
         ):
-            return _blocked_state(findings.NO_SCHEDULER, state)
+            return _blocked_state(findings.no_scheduler(agents), state)
         if is_full and blocked.lacks_room(processor):  # its sentence has the shortage
             return _blocked_state(
                 findings.missing_agent(agents) or findings.about(processor, "", why), state

@@ -200,7 +200,8 @@ def await_verdict(
         if is_done or fleet.leader(control):
             return waiting.ConditionState(is_done, text, "it continues: flowctl rollout status")
         text = f"canary {rollout.name} waits for a scheduler"
-        state = waiting.ConditionState(False, text, findings.NO_SCHEDULER.remedy)
+        remedy = findings.no_scheduler(fleet.agents(control)).remedy
+        state = waiting.ConditionState(False, text, remedy)
         if (control.clock.now() - rollout.deadline).total_seconds() > _LATE:
             raise Refused(text, remedy=state.remedy)
         return state

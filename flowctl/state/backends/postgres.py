@@ -109,6 +109,12 @@ _PREAMBLE = re.compile(
 )
 """Text around the reason in messages of libpq; the location is added by us."""
 _AWAY = "check that Postgres is running and FLOWCTL_STATE is correct"
+_NO_PRIMARY = (
+    "a failover usually takes less than a minute: try again. "
+    "If no server becomes the primary, start those that do not answer; "
+    'see "When members fail" in docs/reference/servers.md'
+)
+_STANDBY = re.compile(r"session is read-only|server is in hot standby mode")
 _FORBIDDEN = re.compile(
     r"authentication failed|role .* does not exist|no pg_hba|permission denied|no password supplied"
 )
@@ -416,11 +422,19 @@ class PostgresDriver(Driver):
         # An error without a code comes from the client, as when the connection has broken.
         silent = not code and not isinstance(error, self._driver.ProgrammingError)
         if code in _LOST or code.startswith("08") or silent:
-            remedy = TOO_MANY_REMEDY if TOO_MANY.search(text) else _AWAY
+            remedy = TOO_MANY_REMEDY if TOO_MANY.search(text) else self._outage_remedy(text)
             return DriverError(Kind.LOST, StateUnavailable(text, remedy=remedy))
         if code == "42501" and not _NO_SCHEMA.search(text):
             return DriverError(Kind.FINAL, account_errors.explain_denial(error, self.place))
         return DriverError(Kind.FINAL, _permanent_error(code, text))
+
+    def _outage_remedy(self, text: str) -> str:
+        """Return the remedy for a lost connection; the answer of a standby proves the URL."""
+        if len(self.servers) < 2:
+            return _AWAY
+        if _STANDBY.search(text):
+            return _NO_PRIMARY
+        return "after the failure of one server, try again; if all are down, start them"
 
     def insert(
         self, cursor: Any, table: str, columns: Sequence[str], rows: Sequence[Any], rule: str

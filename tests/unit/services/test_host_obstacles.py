@@ -18,10 +18,10 @@ def test_workers_without_a_server_are_named_while_their_agent_runs() -> None:
     workers = [fleets.worker(name, status=WorkerStatus.UNREACHABLE, reason="why") for name in "ab"]
     workers.append(fleets.worker("c"))
     agent = fleets.agent()
-    (found,) = findings.of_agent(agent, workers, agent.heartbeat_at, has_scheduler=True)
+    (found,) = findings.of_agent(agent, workers)
     assert (found.name, found.text) == ("h1", "2 workers on agent h1 cannot work: why")
     lost = fleets.agent(status=AgentStatus.LOST)
-    (found,) = findings.of_agent(lost, workers, lost.heartbeat_at, has_scheduler=True)
+    (found,) = findings.of_agent(lost, workers)
     assert found.text.startswith("agent h1 is lost")
 
 

@@ -35,7 +35,7 @@ def test_drained_agent_is_not_reported_as_missing(control: Control) -> None:
     assert reason.remedy == "flowctl agent resume h1"
     fleet.request_agent(control, "h1", Desired.STOPPED)
     assert findings.missing_daemons(fleet.leader(control), fleet.agents(control)) == [
-        findings.NO_AGENT
+        findings.no_agent([])
     ]
 
 

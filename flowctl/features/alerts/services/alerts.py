@@ -7,6 +7,7 @@ from flowctl.features.alerts.rules.alert_rules import FILE, NO_PROGRESS, rules_o
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.alerts import Alert, ChannelQuery, ChannelReport, ChannelResult, Rule
 from flowctl.model.cluster.requests import RequestKind
+from flowctl.planning import findings
 from flowctl.services import change_log
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
@@ -90,7 +91,8 @@ def try_channels(control: Control, pattern: str = "") -> tuple[ChannelResult, ..
     control.may_write(Right.OPERATE)
     leader = fleet.leader(control)
     if leader is None:
-        raise Unavailable("no scheduler is running, so no alerts are sent", remedy="flowctl up -d")
+        remedy = findings.no_scheduler(fleet.agents(control)).remedy
+        raise Unavailable("no scheduler is running, so no alerts are sent", remedy=remedy)
     report = _request_test(control, ChannelQuery(pattern), leader.holder)
     if not report.known:
         raise Misconfigured(

@@ -320,7 +320,9 @@ def _essential(chart: Chart) -> Chart:
 def _read_hosts(control: Control) -> tuple[list[Agent], Chart | None]:
     """Return the agents, the busiest first, and the usage of its host."""
     # In steps of 25 percent, so that small changes rarely reorder the rows.
-    agents = sorted(fleet.agents(control), key=lambda agent: -agent.resources.cpu_percent // 25)
+    agents = sorted(
+        fleet.observed_agents(control), key=lambda agent: -agent.resources.cpu_percent // 25
+    )
     by_name = metrics.charts(control, "agent", agents[0].name, minutes=_MINUTES) if agents else {}
     return agents, by_name.get("usage")
 

@@ -195,7 +195,7 @@ class AlertMonitor:
         for failure, _ in failures:
             by_subject["processor", failure.network, failure.processor, "failures"] = failure
         for agent in snapshot.fleet.agents:
-            silence = findings.silent_agent(agent, now, has_scheduler=True)
+            silence = findings.silent_agent(agent)
             by_subject["agent", "", agent.name, "silent"] = silence
         for name, certificate in self._certificates.items():
             expiry = findings.certificate(name, certificate.expires_at, now)

@@ -67,6 +67,10 @@ def member_readings(
 ) -> Iterator[tuple[Subject, tuple[float | None, str]]]:
     """Yield the value and the text of each metric; that of an unchecked member is unknown."""
     measured = [agent.name for agent in agents if agent.status is AgentStatus.RUNNING]
+    if any(member.is_installed for member in members):
+        waiting = server_findings.waiting_broker(members)
+        reading = (1.0, waiting.sentence) if waiting else (0.0, "")
+        yield ("server", "", server_findings.BROKER, "missing"), reading
     for member in members:
         missing = None if member.unchecked else float(bool(member.fault))
         yield (

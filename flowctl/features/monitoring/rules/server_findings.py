@@ -14,7 +14,7 @@ from flowctl.features.monitoring.rules.members import (
     WITHOUT_STANDBY,
 )
 from flowctl.model.cluster.findings import Finding, Severity
-from flowctl.model.cluster.servers import Member
+from flowctl.model.cluster.servers import ETCD, PATRONI, POSTGRES, RABBITMQ, SILENT, Member
 
 CHECK = "members"
 REPLICATION = "postgres"
@@ -27,6 +27,17 @@ SYNCHRONIZE = (
     "if a standby may be promoted, set synchronous_standby_names and synchronous_commit = on"
 )
 _REPAIR = 'start it, or replace it: see "High availability" in docs/reference/servers.md'
+BROKER = "rabbitmq"
+"""The object of the alert about nodes of RabbitMQ that wait for an absent one."""
+_UNITS = {POSTGRES: "patroni", PATRONI: "patroni", ETCD: "etcd", RABBITMQ: "rabbitmq-server"}
+_FORCE_BOOT = (
+    "sudo sh -c 'systemctl stop rabbitmq-server; rabbitmqctl force_boot; "
+    "systemctl start rabbitmq-server'"
+)
+_COPY_AGAIN = (
+    "it copies the database again by itself. If this lasts, on a member: "
+    "sudo patronictl -c /etc/patroni/config.yml reinit flowctl {}"
+)
 _REMEDIES = {
     WITHOUT_STANDBY: "start a standby",
     NOT_RECEIVING: "read its log; if it is too far behind, copy it again (patronictl reinit)",
@@ -38,16 +49,57 @@ _REMEDIES = {
 
 def of_members(members: Sequence[Member]) -> Iterator[Finding]:
     """Yield the members that are missing, lag or do not protect the last commits."""
+    absent = _absent_hosts(members)
+    if waiting := waiting_broker(members):
+        yield waiting
     for member in members:
-        if member.fault:
-            severity = Severity.ERROR if member.fault == WITHOUT_STANDBY else Severity.WARNING
-            remedy = _REMEDIES.get(member.fault, _REPAIR)
-            yield Finding(CHECK, severity, describe_fault(member), remedy)
+        is_waiting = waiting and member.service == RABBITMQ and member.hostname not in absent
+        if member.fault and not is_waiting:
+            yield Finding(CHECK, Severity.ERROR, describe_fault(member), _remedy(member, absent))
         if (member.lag or 0) > MOST_LAG:
             remedy = "check its log, its disk and its network"
             yield Finding(CHECK, Severity.WARNING, describe_lag(member), remedy)
         if member.is_asynchronous:
             yield Finding(CHECK, Severity.WARNING, ASYNCHRONOUS, SYNCHRONIZE)
+
+
+def _absent_hosts(members: Sequence[Member]) -> set[str]:
+    """Return the hosts of installed servers on which nothing responds."""
+    responding = {member.hostname for member in members if member.fault != SILENT}
+    return {member.hostname for member in members if member.is_installed} - responding
+
+
+def _remedy(member: Member, absent: set[str]) -> str:
+    host = member.hostname
+    if host in absent:
+        return f'boot {host}, or see "Replace a member" in docs/guides/replicated-servers.md'
+    if member.is_installed and member.fault == NOT_RECEIVING:
+        return _COPY_AGAIN.format(host)
+    if member.fault in _REMEDIES or not member.is_installed:
+        return _REMEDIES.get(member.fault, _REPAIR)
+    unit = _UNITS[member.service]
+    return f"on {host}: systemctl start {unit}; journalctl -u {unit} shows the cause"
+
+
+def waiting_broker(members: Sequence[Member]) -> Finding | None:
+    """Return a finding if no node of an installed RabbitMQ works, and the host of one is absent.
+
+    After all nodes were down, each waits for those that ran when it stopped.
+    """
+    nodes = [member for member in members if member.service == RABBITMQ and member.is_installed]
+    absent = sorted(_absent_hosts(members))
+    present = [node.hostname for node in nodes if node.hostname not in absent]
+    if not (absent and present) or any(node.fault != SILENT for node in nodes):
+        return None
+    missing = " and ".join(absent)
+    text = f"RabbitMQ on {' and '.join(present)} does not start, and may be waiting for {missing}"
+    remedy = (
+        f"boot {missing}, which loses nothing. If you cannot, and journalctl -u rabbitmq-server "
+        f'repeats "Waiting for Mnesia tables", run only on the member that stopped last: '
+        f"{_FORCE_BOOT}. Risk: queues and accounts that were made while that member was down "
+        "are lost, with the messages in those queues"
+    )
+    return Finding(CHECK, Severity.ERROR, text, remedy)
 
 
 def unchecked(members: Sequence[Member]) -> Iterator[Finding]:
@@ -64,7 +116,8 @@ def unchecked(members: Sequence[Member]) -> Iterator[Finding]:
 def checked_objects(members: Sequence[Member]) -> set[str]:
     """Return the objects of alerts whose present state these members show."""
     checked = [member for member in members if not member.unchecked]
-    return {member.name for member in checked} | {REPLICATION for member in checked if member.role}
+    names = {member.name for member in checked} | {REPLICATION for member in checked if member.role}
+    return names | {BROKER for member in checked if member.is_installed}
 
 
 def describe_fault(member: Member) -> str:

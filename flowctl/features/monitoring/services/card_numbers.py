@@ -137,10 +137,7 @@ def _read_stored(control: Control, topology: Topology) -> _Stored:
     by_field = [socket.queue for socket in topology.sockets if socket.spec.join.field]
     joins = control.store.traffic.joins.incomplete(network.name, now - BRIEF_JOIN, without=by_field)
     socket_waits = waits.of_sockets(control, topology.sockets, topology.plugs)
-    has_scheduler = fleet.leader(control) is not None
-    silent = [
-        silent_agent(agent, now, has_scheduler=has_scheduler) for agent in fleet.agents(control)
-    ]
+    silent = [silent_agent(agent) for agent in fleet.observed_agents(control)]
     keep = min(max(STEP, _REST * (control.clock.monotonic() - began)), _LONGEST_REST)
     return _Stored(
         network=(network.name, network.revision),

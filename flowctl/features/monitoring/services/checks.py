@@ -44,6 +44,7 @@ from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.cluster.alerts import subject
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent, Lease, Worker
+from flowctl.model.cluster.hosts import Host
 from flowctl.model.cluster.servers import Member
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.schedule import Catchup, Overlap
@@ -53,7 +54,7 @@ from flowctl.model.summaries import QueueRow
 from flowctl.planning import findings, rollout_reports, socket_state
 from flowctl.services.access import accounts
 from flowctl.services.calls import remedies, run_states, unhandled_failures
-from flowctl.services.cluster import ended_agents, extensions, fleet, health, obstacles
+from flowctl.services.cluster import extensions, fleet, health, obstacles
 from flowctl.services.control import Control
 from flowctl.services.networks import unfinished_removals
 from flowctl.services.object_names import scope, unknown_network_error
@@ -103,7 +104,7 @@ def observe(
         control=control,
         network=network,
         leader=fleet.leader(control),
-        agents=ended_agents.mark(control.settings.paths, fleet.agents(control)),
+        agents=fleet.observed_agents(control),
         workers=workers,
         processors=processors,
         queues=rows,
@@ -157,10 +158,12 @@ def _members(observation: Observation) -> Iterator[Finding]:
 
 def _daemons(observation: Observation) -> Iterator[Finding]:
     yield from findings.missing_daemons(observation.leader, observation.agents)
-    now = observation.control.clock.now()
-    has_scheduler = observation.leader is not None
+    hosts: Sequence[Host] = ()
+    if any(map(findings.silent_agent, observation.agents)):
+        with suppress(Denied):
+            hosts = fleet.hosts(observation.control)
     for agent in observation.agents:
-        yield from findings.of_agent(agent, observation.workers, now, has_scheduler=has_scheduler)
+        yield from findings.of_agent(agent, observation.workers, hosts)
 
 
 def _hosts(observation: Observation) -> Iterator[Finding]:

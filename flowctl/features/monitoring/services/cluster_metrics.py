@@ -90,7 +90,7 @@ class ClusterMetrics(Collector):
             ("scheduler",),
             (((name,), 1) for name in names),
         )
-        yield from _agents(control.store.fleet.agents())
+        yield from _agents(fleet.observed_agents(control))
 
 
 def _gauge(name: str, text: str, labels: Sequence[str], rows: _Rows) -> Metric:

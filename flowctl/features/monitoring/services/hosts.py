@@ -43,7 +43,7 @@ def _rows(control: Control) -> list[HostRow]:
     nodes = {node.name: node.hostname for node in fleet.nodes(control)}
     workers = Counter(worker.agent for worker in control.store.fleet.workers())
     given = reserved.used_slots(control)
-    agents = fleet.agents(control)
+    agents = fleet.observed_agents(control)
     unreserved = reserved.unreserved_offers(control, agents)
     return [
         HostRow(

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from flowctl.features.monitoring.services import checks, flows, metrics, queue_rates
+from flowctl.features.monitoring.services import checks, flows, metrics, queue_rates, servers
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.summaries import Overview, urgency
@@ -16,10 +17,16 @@ from flowctl.services.queues import stored_calls
 _POINTS = 60
 
 
+def observe(control: Control, network: str) -> checks.Observation:
+    """Return what the checks of the cockpit need."""
+    # Without the write that probes the database: it is read every few seconds.
+    observation = checks.observe(control, network, may_write=False)
+    return dataclasses.replace(observation, members=servers.recent_members(control))
+
+
 def read(control: Control, network: str = "") -> Overview:
     """Return the overview of one network, or of all if `network` is empty."""
-    # Without the write that probes the database: the overview is read every few seconds.
-    observation = checks.observe(control, network, may_write=False)
+    observation = observe(control, network)
     numbers = queue_rates.measure(control, observation.network)
     filled = [row for row in observation.queues or () if row.waiting or row.delayed]
     queues = queue_rates.with_awaited(control, queue_rates.with_rates(filled, numbers), network)

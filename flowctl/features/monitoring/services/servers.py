@@ -12,10 +12,13 @@ import threading
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from functools import partial
+from math import inf
 from typing import TypeVar
 from urllib.parse import urlsplit
+from weakref import WeakKeyDictionary
 
 from msgspec import DecodeError, Struct
+from msgspec.structs import replace
 
 from flowctl.base.clock import SystemClock, within
 from flowctl.base.config import passwords
@@ -33,12 +36,14 @@ from flowctl.model.cluster.servers import (
     PostgresState,
     place_of,
 )
-from flowctl.services.control import Control
+from flowctl.services.control import Control, LazyBroker
 from flowctl.services.queues import broker_policies
 
 QUICK = 1.5
 THOROUGH = 4.0
 """Seconds in which a member must respond: while a user waits, and for `doctor` and alerts."""
+_RECENT = 4.0
+"""Seconds for which screens reuse a survey, which connects to all members."""
 _POSTGRES_PORT = 5432
 _AMQP_PORTS = {"amqp": 5672, "amqps": 5671}
 _FAILOVER_PORTS = {PATRONI: 8008, ETCD: 2379}
@@ -46,6 +51,8 @@ _WORKING_REFUSALS = ("too many", "connection slots", "Hot standby mode is disabl
 """Parts of the errors with which a server that works refuses a connection."""
 
 T = TypeVar("T")
+_recent: WeakKeyDictionary[LazyBroker, tuple[float, tuple[Member, ...]]] = WeakKeyDictionary()
+"""The time and the result of the last survey, by what all copies of a control share."""
 
 
 class Survey(Struct, frozen=True, kw_only=True):
@@ -73,7 +80,19 @@ def survey(
     finish_broker = _begin_broker(control, management, probes)
     database = _survey_database(control, probes, with_failover=with_failover)
     broker = finish_broker()
-    return Survey(members=(*database, *broker.members), management_error=broker.management_error)
+    listed = (*database, *broker.members)
+    installed = {member.hostname for member in database if member.is_installed}
+    listed = tuple(replace(member, is_installed=member.hostname in installed) for member in listed)
+    return Survey(members=listed, management_error=broker.management_error)
+
+
+def recent_members(control: Control) -> tuple[Member, ...]:
+    """Return the members for a screen that is read again and again."""
+    surveyed_at, listed = _recent.get(control.lazy_broker, (-inf, ()))
+    if control.clock.monotonic() - surveyed_at >= _RECENT:
+        listed = survey(control, None, QUICK).members
+        _recent[control.lazy_broker] = control.clock.monotonic(), listed
+    return listed
 
 
 class _Probes:
@@ -155,7 +174,7 @@ def _survey_postgres(
         listed += members.of_replicas(replication.replicas())  # the hosts are poolers or proxies
     for service, responses in failover.items():
         listed += members.of_ports(service, _results(responses))
-    return listed
+    return [replace(member, is_installed=primary.is_installed) for member in listed]
 
 
 def _read_server(host: str, read: Callable[[], PostgresState]) -> PostgresState | Member:

@@ -139,7 +139,7 @@ class _FleetTree:
 
 def _hosts(control: Control) -> _FleetTree:
     return _FleetTree(
-        {agent.name: agent for agent in fleet.agents(control)},
+        {agent.name: agent for agent in fleet.observed_agents(control)},
         flow_graphs.group_by(
             control.store.fleet.workers(), lambda worker: (worker.network, worker.processor)
         ),
@@ -152,7 +152,7 @@ def _hosts(control: Control) -> _FleetTree:
 
 def _of_host(control: Control, kind: str, name: str) -> list[TreeItem]:
     hosts = _hosts(control)
-    named = [fleet.agent(control, name)] if kind == "agent" else []
+    named = [fleet.observed_agent(control, name)] if kind == "agent" else []
     if kind == "node":
         node = fleet.node(control, name)
         named = [agent for agent in hosts.agents.values() if agent.node == node.name]

@@ -11,12 +11,13 @@ from functools import partial
 
 from flowctl.errors import FlowError
 from flowctl.features.alerts.services import alerts
-from flowctl.features.monitoring.services import checks, overview
+from flowctl.features.monitoring.services import checks, overview, servers
 from flowctl.model.cluster.alerts import Alert
 from flowctl.model.networks.words import OF_RECIPES
 from flowctl.model.summaries import Overview
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services import object_names
+from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.tui.commands.rights import denied_actions
 from flowctl.tui.core.screen_protocols import PartScreen
@@ -40,6 +41,8 @@ class AlertNotifier:
         self._next = self._next_check = 0.0
         """When the alerts are read again, and when the slower checks may run; 0 means at once."""
         self._problems: int | None = None
+        self._hosts: object = None
+        """The states of members and agents at the last read; a change cannot wait for the pause."""
         self._network = ""
         self._is_reading = False
         self.count = 0
@@ -80,13 +83,19 @@ class AlertNotifier:
     def _look(self, network: str | None, control: Control) -> None:
         """Read the active alerts, and the problems of a network unless the view has them."""
         active = alerts.list_alerts(control)
+        hosts = (
+            [member.fault for member in servers.recent_members(control)],
+            [agent.status for agent in fleet.observed_agents(control)],
+        )
         began = control.clock.monotonic()
         is_due = began >= self._next_check or frozenset(a.name for a in active) != self._known
+        is_due |= hosts != self._hosts
+        self._hosts = hosts
         if is_due:
             self.words = object_names.words(control, self._network)
         self._screen.call_later(self._take, active, denied_actions(control))
         if network is not None and is_due:
-            findings = checks.run(checks.observe(control, network, may_write=False))
+            findings = checks.run(overview.observe(control, network))
             self._problems = sum(finding.is_failure for finding in overview.fold_tasks(findings))
             rest = _REST * (control.clock.monotonic() - began)
             self._next_check = began + min(rest, _LONGEST_REST)

@@ -1,8 +1,12 @@
 """Each fault of a member is reported once, whatever the URL and the servers call it."""
 
+import re
+
+import pytest
+
 from flowctl.features.monitoring.jobs.server_members import member_readings
 from flowctl.features.monitoring.rules import members, server_findings
-from flowctl.model.cluster.servers import ETCD, POSTGRES, SILENT, BrokerNode, Member
+from flowctl.model.cluster.servers import ETCD, POSTGRES, RABBITMQ, SILENT, BrokerNode, Member
 
 
 def texts(listed: list[Member]) -> list[str]:
@@ -59,6 +63,43 @@ def test_only_a_member_that_is_down_is_to_be_started() -> None:
     listed = [Member(service=POSTGRES, host="db2", fault=fault) for fault in faults]
     findings = server_findings.of_members(listed)
     assert [finding.remedy.startswith("start it") for finding in findings] == [True, False, False]
+
+
+def installed(*, postgres: str, rabbitmq: str) -> list[Member]:
+    """Return the members on h1, h2 and h3; the arguments name the hosts on which each is silent."""
+    return [
+        Member(service=service, host=host, fault=SILENT * (host in silent), is_installed=True)
+        for service, silent in ((POSTGRES, postgres), (RABBITMQ, rabbitmq))
+        for host in ("h1", "h2", "h3")
+    ]
+
+
+def test_a_dead_member_is_a_problem_whose_remedy_fits_the_installation() -> None:
+    findings = list(server_findings.of_members(installed(postgres="h1 h2", rabbitmq="h1")))
+    assert [finding.is_problem for finding in findings] == [True] * 3
+    assert [re.split("[,;]", finding.remedy)[0] for finding in findings] == [
+        "boot h1",
+        "on h2: systemctl start patroni",
+        "boot h1",
+    ]
+
+
+def test_status_and_an_alert_give_the_forced_boot_with_its_risk() -> None:
+    listed = installed(postgres="h1", rabbitmq="h1 h2 h3")
+    waiting, *others = server_findings.of_members(listed)
+    assert waiting.text == "RabbitMQ on h2 and h3 does not start, and may be waiting for h1"
+    assert re.match("boot h1.*rabbitmqctl force_boot.*Risk: ", waiting.remedy)
+    assert [finding.text for finding in others] == [
+        "Postgres on h1 does not respond",
+        "RabbitMQ on h1 does not respond",
+    ]
+    readings = dict(member_readings(listed, []))
+    assert readings["server", "", "rabbitmq", "missing"] == (1.0, waiting.sentence)
+
+
+@pytest.mark.parametrize(("postgres", "rabbitmq"), [("", "h1 h2 h3"), ("h1", "h1 h2")])
+def test_no_forced_boot_if_all_hosts_run_or_a_node_works(postgres: str, rabbitmq: str) -> None:
+    assert server_findings.waiting_broker(installed(postgres=postgres, rabbitmq=rabbitmq)) is None
 
 
 def test_a_member_that_refuses_the_login_is_not_left_out() -> None:
