@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.model.networks.words import OF_APPS, OF_RECIPES
+from flowctl.services.networks import environment_removal, recipes
 from flowctl.tui.commands import menu
 from flowctl.tui.commands.helping import help_lines, option_lines
 from flowctl.tui.core.actions import Action, Group
@@ -98,3 +99,18 @@ def test_confirmation_and_report(home: Home) -> None:
         await screen.until_shows("app orders deleted")
 
     home.play(play)
+
+
+@pytest.mark.slow
+def test_copy_whose_deletion_is_not_complete_is_listed(home: Home) -> None:
+    staging = home.control.in_environment("staging")
+    copy = recipes.as_copy(staging, recipes.from_values(screens.shop(), "test"))
+    recipes.apply(staging, recipes.plan(staging, copy))
+    user = home.control.for_user("cli", "flowctl delete environment staging")
+    next(environment_removal.remove(user, ["shop--staging"], purge=True))
+
+    async def play(screen: Screen) -> None:
+        await open_view(screen, "apps")
+        assert re.search("shop--staging +deleting .*delete environment staging", screen.text)
+
+    home.play(play, size=(160, 24))

@@ -6,22 +6,47 @@ from collections.abc import Sequence
 
 from flowctl.errors import BrokerUnavailable
 from flowctl.features.monitoring.services.flow_graphs import group_by
+from flowctl.model.cluster.journal import Entry
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import Desired
 from flowctl.model.summaries import NetworkRow, QueueRow, count_backlog
 from flowctl.services.cluster import locks
 from flowctl.services.cluster.health import check_desired
 from flowctl.services.control import Control
+from flowctl.services.networks import unfinished_removals
 from flowctl.services.queues import queues
 
 
 def list_flows(control: Control, network: str = "") -> list[NetworkRow]:
-    """Return a row for each network; numbers of the broker are None while it is unavailable."""
+    """Return a row for each network, and for each copy whose deletion is not complete.
+
+    Numbers of the broker are None while it is unavailable.
+    """
     try:
         queue_rows = queues.list_with_orphans(control, network)
     except BrokerUnavailable:
-        return with_queues(control, network, None)
-    return with_queues(control, network, queue_rows)
+        queue_rows = None
+    deleting = map(_deleting_row, unfinished_removals.find(control, network))
+    return [*with_queues(control, network, queue_rows), *deleting]
+
+
+def _deleting_row(deletion: Entry) -> NetworkRow:
+    return NetworkRow(
+        name=deletion.network,
+        status="deleting",
+        sockets=0,
+        processors=0,
+        plugs=0,
+        concurrency=0,
+        running_concurrency=0,
+        workers=0,
+        ready=0,
+        waiting=0,
+        dead=0,
+        revision=0,
+        updated_at=deletion.at,
+        reason=f"to finish: {unfinished_removals.command_for(deletion.network)}",
+    )
 
 
 def with_queues(
