@@ -2,7 +2,7 @@
 
 def test_x(home):
     async def play(screen):
-        await screen.press("5", "+", "enter")
+        await screen.press("^", "+", "enter")
         await screen.until_says("scaled to")
     home.play(play)
 """

@@ -39,9 +39,9 @@ class Shot(NamedTuple):
 
 
 SHOTS = {
-    "graph": Shot((("3", "bottleneck"), ("n", "KeyError"))),
+    "graph": Shot((("2", "bottleneck"), ("n", "KeyError"))),
     "failure": Shot((("m", "list all"),), (100, 24)),
-    "timeline": Shot((("dollar_sign", "PROGRESS"), ("tab tab", "its input"), ("enter", "TOOK")), (120, 24)),
+    "timeline": Shot((("4", "PROGRESS"), ("tab tab", "its input"), ("enter", "TOOK")), (120, 24)),
     "run": Shot((("p", "failed"),), (120, 24)),
     "overview": Shot((("1", "throughput"),)),
     "monitor": Shot((("%", "p50"),)),

@@ -21,6 +21,7 @@ from flowctl.features.graph.views.drafted_view import DraftedView
 from flowctl.features.graph.views.graph import Graph
 from flowctl.features.monitoring.views.bottlenecks import show_bottleneck
 from flowctl.tui.commands.command_line import CommandLine
+from flowctl.tui.commands.helping import TABS
 from flowctl.tui.commands.navigation import LIMITED, Navigation
 from flowctl.tui.commands.operations import CHANGES
 from flowctl.tui.commands.split_view import SplitView
@@ -602,13 +603,19 @@ CHOOSING = (
 )
 
 
+def _keys_of(view: type[View]) -> tuple[str, ...]:
+    """Return the keys that open a view: the number of its tab, then its own key."""
+    number = str(TABS.index(view.word) + 1) if view.word in TABS else ""
+    return tuple(key for key in (number, view.key) if key)
+
+
 def registry() -> Registry:
     """Return all built-in actions, in the order in which help and palette list them."""
     actions = Registry()
     actions.add(*EVERYWHERE, *LISTS, *OBJECTS, *TEXTS, *dashboard.ACTIONS, *CHANGES, *CHOOSING)
     for view in VIEWS:
-        if view.key or view is Alerts:
-            actions.add(switch(f"view.{view.word}", view.key, view.words, view.word))
+        if (keys := _keys_of(view)) or view is Alerts:
+            actions.add(switch(f"view.{view.word}", keys, view.words, view.word))
         actions.add(*view.actions())
         if view is Graph:
             actions.add(*DRAFTING)

@@ -61,7 +61,7 @@ def test_an_account_opens_a_cockpit_with_its_rights(home: Home, management: str)
             window(session, base) as line,
         ):
             seen = await read_until(line, "shop")
-            await line.send_json(["stdin", "5"])
+            await line.send_json(["stdin", "^"])
             seen += await read_until(line, "mail")
             await line.send_json(["stdin", "P"])
             seen += await read_until(line, "paused")

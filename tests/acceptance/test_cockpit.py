@@ -122,7 +122,7 @@ def test_flow_is_watched_scaled_broken_purged_and_repaired(net: Stage, terminal:
     # Esc and the next key in one piece are two keys: the filter is dropped, then the view changes.
     terminal.type("/", "n", "o", "n", "e")
     terminal.until("keep$ none")
-    terminal.type("Escape", "5")
+    terminal.type("Escape", "^")
     terminal.until("2 processors")
 
     terminal.type_line(":quit")

@@ -106,7 +106,7 @@ def test_the_first_flow_is_built_applied_and_called(cluster: Cluster, tmp_path: 
     with open_terminal(cluster, tmp_path, (80, 24)) as terminal:
         terminal.until("getting started", "connected")
         begun = time.monotonic()
-        terminal.type("3")
+        terminal.type("2")
         terminal.until("no networks yet")
         for processor, name in zip(flow.processors, ("shop/price", "till"), strict=True):
             terminal.type("A")
@@ -131,7 +131,7 @@ def test_the_first_flow_is_built_with_the_mouse(cluster: Cluster, tmp_path: Path
     with open_terminal(cluster, tmp_path, (120, 40)) as terminal:
         terminal.until("getting started", "connected")
         begun = time.monotonic()
-        terminal.click("3 Graph")
+        terminal.click("2 Graph")
         terminal.until("no networks yet")
         for processor, name in zip(flow.processors, ("shop/price", "till"), strict=True):
             terminal.click("A add  ")  # in the bottom line

@@ -59,7 +59,7 @@ def test_open_cockpit_survives_server_outages(
         def row() -> str:
             return next((line for line in shown.lines() if QUEUE in line), "")
 
-        await shown.press("4")
+        await shown.press("6")
         await shown.until(lambda: re.search(r"\b3\b", row()), "three messages")
         assert "connected" in shown.lines()[0]
 
@@ -76,7 +76,7 @@ def test_open_cockpit_survives_server_outages(
         assert re.search(r"\b3\b", row()), "rows stay"
         await shown.press("X")
         await shown.until_shows("changes are disabled")
-        await shown.press("5")
+        await shown.press("^")
         await shown.until(
             lambda: shown.main_screen.view.link() is Link.LOST, "a view opened meanwhile"
         )

@@ -38,7 +38,7 @@ def test_a_report_is_written_once_and_shown_elsewhere(
     terminal = Tmux(tmp_path, program, {"FLOWCTL_HOME": str(home)}, editor="true")
     try:
         terminal.until("report ", "shop")
-        terminal.type("5")
+        terminal.type("^")
         terminal.until("parse", "1 processor")
         terminal.type_line(":stop parse")
         terminal.until("read-only")

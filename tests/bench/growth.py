@@ -110,7 +110,7 @@ def real(minutes: float) -> None:
                 )
             if time.monotonic() > end:
                 break
-            terminal.press("1234578"[number % 7])
+            terminal.press('1~26^8"'[number % 7])
             terminal.read(6.0)
         terminal.close()
         stop.set()

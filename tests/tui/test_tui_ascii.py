@@ -44,7 +44,7 @@ def test_every_symbol_has_an_ascii_fallback(room: str) -> None:
 @pytest.mark.slow
 def test_gauges_are_ascii_and_read_only_users_are_offered_no_changes(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("6")
+        await screen.press("7")
         await screen.until_shows("3 hosts")
         assert "###" in screen.text
         assert "?" not in "\n".join(screen.lines()[:-1])

@@ -29,7 +29,7 @@ def test_cockpit_opens_at_the_overview_and_confirms_quitting(home: Home) -> None
 @pytest.mark.slow
 def test_escape_goes_back_and_never_offers_to_quit(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("2")
+        await screen.press("~")
         await screen.pilot.click(offset=(screen.lines()[1].index("Queues"), 1))
         await screen.until(lambda: screen.main_screen.view.word == "queues", "the clicked tab")
         for word in ("networks", "overview", "overview"):
@@ -88,7 +88,7 @@ def test_former_names_of_views_and_actions_work(home: Home) -> None:
 @pytest.mark.slow
 def test_flows_can_be_entered_and_left(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("2")
+        await screen.press("~")
         await screen.until_shows("1 network")
         assert "shop" in screen.content()[1]
         await screen.press("enter")
@@ -103,7 +103,7 @@ def test_flows_can_be_entered_and_left(home: Home) -> None:
 @pytest.mark.slow
 def test_concurrency_is_staged_applied_on_enter_and_undone(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         await screen.press("+", "+")
         assert "2→4" in screen.text
@@ -120,7 +120,7 @@ def test_concurrency_is_staged_applied_on_enter_and_undone(home: Home) -> None:
 @pytest.mark.slow
 def test_confirmation_dialog_defaults_to_no(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         await screen.press("K")
         await screen.until_shows("$ flowctl stop shop/mail")
@@ -137,7 +137,7 @@ def test_confirmation_dialog_defaults_to_no(home: Home) -> None:
 def test_answered_dialog_ignores_further_keys(home: Home) -> None:
     async def play(screen: Screen) -> None:
         done: list[str] = []
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         screen.main_screen.confirm([line("burn it?")], lambda: done.append("burnt"))
         # At once, before the box has left the screen: the second is for the view.
@@ -156,7 +156,7 @@ def test_answered_dialog_ignores_further_keys(home: Home) -> None:
 @pytest.mark.slow
 def test_read_only_changes_nothing(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         await screen.press("P")
         await screen.until_shows("read-only mode: changes are disabled")

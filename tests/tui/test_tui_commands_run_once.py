@@ -53,7 +53,7 @@ def test_navigating_back_never_reruns_a_command(home: Home) -> None:
             await screen.until(lambda: screen.main_screen.view.word == "overview", "the overview")
             await screen.press("]")
             await output_again(screen, call)
-        for keys in (["`", "`"], ["4", "["], ["4", "`"]):
+        for keys in (["`", "`"], ["6", "["], ["6", "`"]):
             await screen.press(*keys)
             await output_again(screen, call)
         screen.main_screen.navigation.set_network("shop")

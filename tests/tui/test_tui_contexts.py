@@ -40,7 +40,7 @@ def test_an_environment_shows_and_changes_only_its_copies(home: Home) -> None:
     home.settings = replace(home.settings, environment_name="staging")
 
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("2 processors")
         assert "environment staging" in screen.lines()[0]
         await screen.press("P")
@@ -58,7 +58,7 @@ def test_an_environment_shows_and_changes_only_its_copies(home: Home) -> None:
 @pytest.mark.slow
 def test_user_switches_to_another_cluster_and_back(named: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         await screen.press("+")
         assert screen.main_screen.stage
@@ -104,7 +104,7 @@ def test_user_switches_to_another_cluster_and_back(named: Home) -> None:
 @pytest.mark.slow
 def test_unreachable_cluster_is_reported_and_can_be_left(named: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         await screen.type(":ctx dead")
         await screen.press("enter")
@@ -131,7 +131,7 @@ def test_context_that_fails_to_open_is_reported_and_retried(home: Home) -> None:
 
     async def play(screen: Screen) -> None:
         nonlocal broken
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("no driver for this database")
         assert screen.main_screen.view.link() is Link.FAILED
         await screen.press("z")

@@ -65,15 +65,15 @@ def test_the_cursor_stays_on_a_host_that_becomes_a_problem(busy: Home) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("key", ["1", "3", "5"])
+@pytest.mark.parametrize("key", ["1", "2", "^"])
 def test_a_view_that_is_left_before_it_is_drawn_keeps_its_cursor(busy: Home, key: str) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("2", key)
+        await screen.press("~", key)
         first = await screen.until(lambda: here(screen), "an object under the cursor")
         await screen.press("j" if key == "1" else "G")
         chosen = here(screen)
         assert chosen != first
-        await screen.press("4")
+        await screen.press("6")
         for step in (-1, -1, 1):  # as fast as keys that arrive together
             screen.main_screen.navigation.do_history(step)
         await screen.until(lambda: screen.main_screen.view.answered, "the data again")
@@ -85,12 +85,12 @@ def test_a_view_that_is_left_before_it_is_drawn_keeps_its_cursor(busy: Home, key
 @pytest.mark.slow
 def test_text_view_keeps_its_scroll_position(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until(lambda: here(screen), "a row under the cursor")
         await screen.press("d")
         await screen.until(lambda: screen.main_screen.view.answered, "a text")
         await screen.press("j", "j", "j")
-        await screen.press("4", "[")
+        await screen.press("6", "[")
         view = screen.main_screen.view
         assert isinstance(view, TextView)
         await screen.until(lambda: view.answered, "the text again")

@@ -103,7 +103,7 @@ def test_failing_card_shows_its_cause_and_one_key_retries(
     failing: Home, size: tuple[int, int], keys: tuple[str, ...]
 ) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("3")
+        await screen.press("2")
         await screen.until_shows("2 dead letters ─╮")
         await screen.press("right", "right", *keys)
         for text in ("PRICES[item]", 'input "mug"', "Q retry all 2"):
@@ -118,7 +118,7 @@ def test_failing_card_shows_its_cause_and_one_key_retries(
 @pytest.mark.slow
 def test_the_graph_returns_after_the_terminal_was_tiny(failing: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("3")
+        await screen.press("2")
         await screen.until_shows("store has dead letters")
         await screen.press("n")
         await screen.until_shows("PRICES[item]")

@@ -13,7 +13,7 @@ def test_the_secrets_of_a_network_are_named_before_it_is_deleted(home: Home) -> 
     secret_values.set_value(home.control, "shop/token", "a long secret")
 
     async def play(screen: Screen) -> None:
-        await screen.press("2")
+        await screen.press("~")
         await screen.until_shows("1 network")
         await screen.press("D")
         await screen.until_shows("does not restore the secrets of shop: token")

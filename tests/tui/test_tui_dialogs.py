@@ -11,7 +11,7 @@ def test_only_a_dialog_with_a_command_offers_to_copy_it(home: Home) -> None:
         await screen.press("q")
         await screen.until_shows("Quit the cockpit?")
         assert "copy the command" not in screen.text
-        await screen.press("enter", "5")
+        await screen.press("enter", "^")
         await screen.until_shows("3 processors")
         await screen.press("-", "-", "enter")
         await screen.until_shows("Y: copy the command")

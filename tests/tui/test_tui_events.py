@@ -22,7 +22,7 @@ def feed(screen: Screen) -> EventList:
 
 
 async def at_events(screen: Screen) -> None:
-    await screen.press("8")
+    await screen.press('"')
     await screen.until_shows("following")
     await screen.until(lambda: feed(screen).grid.rows, "events")
 

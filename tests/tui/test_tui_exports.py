@@ -15,7 +15,7 @@ from tests.screen import Home, Screen
 @pytest.mark.slow
 def test_view_is_exported_in_every_format(home: Home, tmp_path: Path) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         screen.main_screen.view.search("!mail")
         await screen.type(f":write {tmp_path}/typed.txt")

@@ -23,7 +23,7 @@ def here(screen: Screen) -> str:
 
 
 async def at_processors(screen: Screen) -> None:
-    await screen.press("5")
+    await screen.press("^")
     await screen.until_shows("processors")
     await screen.until(lambda: here(screen), "rows")
 
@@ -169,11 +169,11 @@ def test_history_goes_back_forward_and_to_the_last(home: Home) -> None:
         def word() -> str:
             return screen.main_screen.view.word
 
-        await screen.press("5", "4")
+        await screen.press("^", "6")
         assert word() == "queues"
         for key, expected in (
             ("[", "processors"), ("[", "overview"), ("]", "processors"), ("`", "overview"),
-            ("`", "processors"), ("2", "networks"),
+            ("`", "processors"), ("~", "networks"),
         ):  # fmt: skip
             name = {"[": "left_square_bracket", "]": "right_square_bracket", "`": "grave_accent"}
             await screen.press(name.get(key, key))
@@ -335,7 +335,7 @@ def test_inactive_key_shows_the_reason(home: Home) -> None:
 @pytest.mark.slow
 def test_a_filter_fills_the_page_from_above(busy: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("4")
+        await screen.press("6")
         await screen.until(lambda: here(screen), "rows")
         await screen.press("G")
         last = here(screen)
@@ -394,7 +394,7 @@ def test_theme_is_applied(home: Home) -> None:
 @pytest.mark.slow
 def test_filter_persists_after_returning_to_a_view(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("5", "/", *"name=mail", "enter")
+        await screen.press("^", "/", *"name=mail", "enter")
         await screen.until_shows("1 of 3 processors")
         await screen.press("d")
         await screen.until_shows("processor shop/mail describe")

@@ -47,7 +47,7 @@ def talk(home: Home) -> Home:
 @pytest.mark.slow
 def test_all_logs_are_merged_by_time_and_followed(talk: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("7")
+        await screen.press("8")
         await screen.until_shows("cannot place")
         at = [screen.text.index(f"line {n}") for n in (196, 197, 198, 199)]
         assert at == sorted(at)
@@ -75,7 +75,7 @@ def test_a_line_of_a_task_has_one_level_and_leads_to_its_run(home: Home) -> None
     assert "parse.do  [order=4711] WARNING shop: late" in printed
 
     async def play(screen: Screen) -> None:
-        await screen.press("7")
+        await screen.press("8")
         await screen.until_shows("W parse.do [order=4711] shop: late")
         assert "> parse.do [run bbbbbbbbbbbb] hello" in screen.text
         await screen.press("enter", "down", "enter")
@@ -88,7 +88,7 @@ def test_a_line_of_a_task_has_one_level_and_leads_to_its_run(home: Home) -> None
 @pytest.mark.slow
 def test_scrolling_up_keeps_the_position_and_counts_new_lines(talk: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("7")
+        await screen.press("8")
         await screen.until_shows("cannot place")
         await screen.press("pageup")
         before = screen.content()[0]
@@ -111,7 +111,7 @@ def test_scrolling_up_keeps_the_position_and_counts_new_lines(talk: Home) -> Non
 @pytest.mark.slow
 def test_the_note_of_a_search_with_context_fits_into_the_frame(talk: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("7")
+        await screen.press("8")
         await screen.until_shows("cannot place")
         await screen.press("s", "/", *"line", "space", *"100", "enter", "ampersand", "ampersand")
         heading = re.compile(r"paused, .* 0 lines/s  live .* /line 100 1 line with .*")
@@ -124,7 +124,7 @@ def test_the_note_of_a_search_with_context_fits_into_the_frame(talk: Home) -> No
 @pytest.mark.slow
 def test_search_shows_context_lines_and_can_hide_them(talk: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("7")
+        await screen.press("8")
         await screen.until_shows("cannot place")
         await screen.press("/", *"line", "space", *"100", "enter")
         await screen.until_shows("1 line")
@@ -154,7 +154,7 @@ def test_search_shows_context_lines_and_can_hide_them(talk: Home) -> None:
 @pytest.mark.slow
 def test_levels_times_json_wrapping_and_marks(talk: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("7")
+        await screen.press("8")
         await screen.until_shows("cannot place")
         await screen.press("v", "v")
         await screen.until_shows("warning and above")
@@ -183,7 +183,7 @@ def test_levels_times_json_wrapping_and_marks(talk: Home) -> None:
 @pytest.mark.slow
 def test_since_is_selected_and_visible_lines_are_copied_and_saved(talk: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("7")
+        await screen.press("8")
         await screen.until_shows("cannot place")
         await screen.press("v", "v", "c")
         await screen.until_shows("copied: 2 lines")
@@ -205,7 +205,7 @@ def test_since_is_selected_and_visible_lines_are_copied_and_saved(talk: Home) ->
 @pytest.mark.slow
 def test_logs_of_one_object(talk: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         await screen.press("j", "l")
         await screen.until_shows("processor shop/parse")
@@ -225,7 +225,7 @@ def test_a_flood_is_dropped_and_counted_and_keys_still_work(talk: Home) -> None:
     lines = [record(talk, 1000 + n, text=f"flood {n} {'x' * 60}") for n in range(20_000)]
 
     async def play(screen: Screen) -> None:
-        await screen.press("7")
+        await screen.press("8")
         await screen.until_shows("cannot place")
         file = write(talk, "agentd-h1", *lines)
         await screen.until_shows("flood 19999")
@@ -243,7 +243,7 @@ def test_a_flood_is_dropped_and_counted_and_keys_still_work(talk: Home) -> None:
 @pytest.mark.slow
 def test_stale_logs_show_their_age(talk: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("7")
+        await screen.press("8")
         await screen.until_shows("live")
         screen.main_screen.view._feed.stop()  # type: ignore[union-attr]
         screen.clock.pass_by(7)

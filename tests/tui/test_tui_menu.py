@@ -84,14 +84,15 @@ def test_commands_begin_in_the_menu(home: Home) -> None:
 
 
 @pytest.mark.slow
-def test_tabs_fit_the_smallest_screen_and_former_tabs_keep_their_keys(home: Home) -> None:
-    keys = {"2": "networks", "5": "processors", "8": "events", "9": "calls", "%": "monitor",
-            "$": "runs", "!": "errors", "#": "tasks"}  # fmt: skip
+def test_tabs_fit_the_smallest_screen_and_are_numbered_in_order(home: Home) -> None:
+    keys = {"2": "graph", "3": "tasks", "4": "runs", "5": "errors", "6": "queues", "7": "hosts",
+            "8": "logs", "9": "calls", "1": "overview", "#": "tasks", "$": "runs", "!": "errors",
+            "~": "networks", "^": "processors", '"': "events", "%": "monitor"}  # fmt: skip
 
     async def play(screen: Screen) -> None:
         assert screen.lines()[1].split("  ") == [
-            " 1 Overview", "3 Graph", "# Tasks", "$ Runs", "! Errors", "4 Queues", "6 Hosts",
-            "7 Logs", "0 …",
+            " 1 Overview", "2 Graph", "3 Tasks", "4 Runs", "5 Errors", "6 Queues", "7 Hosts",
+            "8 Logs", "0 …",
         ]  # fmt: skip
         for key, word in keys.items():
             await screen.type(key)

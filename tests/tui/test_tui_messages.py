@@ -40,7 +40,7 @@ def waiting_ids(home: Home, queue: str = QUEUE) -> list[str]:
 @pytest.mark.slow
 def test_messages_are_read_without_being_consumed(waits: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("4")
+        await screen.press("6")
         await screen.until_shows("shop.parse.do")
         await screen.press("/", *"^shop.parse.do", "enter", "m")
         await screen.until_shows("3 messages  r refreshes")

@@ -25,7 +25,7 @@ async def click(screen: Screen, text: str, line: int = -1) -> None:
 
 
 async def at_processors(screen: Screen) -> None:
-    await screen.press("5")
+    await screen.press("^")
     await screen.until_shows("6 processors")
 
 
@@ -74,7 +74,7 @@ def test_dialogs_capture_clicks(busy: Home) -> None:
         assert screen.main_screen.view.target() == before
         await screen.press("0")
         await screen.until_shows("type to search")
-        await click(screen, "6  hosts")
+        await click(screen, "7  hosts")
         await screen.until(lambda: screen.main_screen.view.word == "hosts", "the hosts")
         await screen.until_shows("3 hosts")
 

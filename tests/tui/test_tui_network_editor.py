@@ -61,7 +61,7 @@ async def add(shown: Screen, name: str, code: str) -> None:
 
 
 async def open_graph(shown: Screen) -> None:
-    await shown.press("3")
+    await shown.press("2")
     await shown.until(lambda: isinstance(shown.main_screen.view, Graph), "the graph")
     await shown.ready()
 

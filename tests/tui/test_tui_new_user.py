@@ -18,7 +18,7 @@ def test_a_search_begins_empty_and_a_filter_is_continued(home: Home) -> None:
             await shown.type(f"/{name}")
             await shown.press("enter")
             assert view(shown).graph_widget.cursor == Item(name)
-        await shown.press("5")
+        await shown.press("^")
         await shown.until_shows("3 processors")
         for part in ("ma", "il"):
             await shown.type(f"/{part}")

@@ -61,7 +61,7 @@ def test_the_split_view_opens_in_a_process_that_stalls(
     home: Home, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def play(shown: Screen) -> None:
-        await shown.press("5")
+        await shown.press("^")
         await shown.until_shows("3 processors")
         with monkeypatch.context() as patch:
             patch.setattr("textual.timer._time", SimpleNamespace(get_time=stalling))

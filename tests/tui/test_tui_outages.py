@@ -50,7 +50,7 @@ def test_lost_database_is_reported_and_stale_data_is_not_acted_on(home: Home) ->
     line = Line(home)
 
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         await screen.press("+")
         line.store.lost = True
@@ -70,7 +70,7 @@ def test_lost_database_is_reported_and_stale_data_is_not_acted_on(home: Home) ->
             await screen.press(key)
             await screen.until_shows("changes are disabled")
             assert [staged.text for staged in screen.main_screen.stage.all()] == ["2→3"]
-        await screen.press("2")
+        await screen.press("~")
         await screen.until(lambda: screen.main_screen.view.word == "networks", "another view")
         line.store.lost = False
         screen.main_screen.view.read_again()
@@ -113,7 +113,7 @@ def test_unreadable_logs_are_not_labelled_live(home: Home) -> None:
         yield
 
     async def play(screen: Screen) -> None:
-        await screen.press("7")
+        await screen.press("8")
         await screen.until_shows("disconnected")
         screen.clock.pass_by(7)
         screen.main_screen.tick()
@@ -128,7 +128,7 @@ def test_a_database_that_hangs_freezes_nothing(home: Home) -> None:
     line = Line(home)
 
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         line.store.hang = Event()
         screen.main_screen.view.read_again()
@@ -150,7 +150,7 @@ def test_pending_change_is_shown_until_it_completes(home: Home) -> None:
     line = Line(home)
 
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         line.store.hang = Event()
         await screen.press("P")
@@ -179,7 +179,7 @@ def test_returning_to_a_view_shows_cached_data_first(home: Home) -> None:
     line = Line(home)
 
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         await screen.press("d")
         await screen.until_shows("describe  ")
@@ -199,7 +199,7 @@ def test_change_during_an_outage_reports_its_outcome(home: Home) -> None:
     line = Line(home)
 
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         line.store.lost = True
         await screen.press("P")
@@ -232,7 +232,7 @@ def test_a_lost_broker_leaves_its_numbers_unknown(home: Home) -> None:
     (home.settings.paths.data / "broker.db").mkdir()
 
     async def play(screen: Screen) -> None:
-        await screen.press("4")
+        await screen.press("6")
         await screen.until_shows("the broker does not respond: ? means unknown")
         assert "?" in screen.content()[1]
 

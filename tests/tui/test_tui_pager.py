@@ -10,7 +10,7 @@ from tests.screen import Home, Screen
 @pytest.mark.slow
 def test_the_next_match_wraps_around_from_the_last_page(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         await screen.press("d")
         await screen.until_shows("deployed concurrency")

@@ -159,7 +159,7 @@ def test_dialogs_and_chips_match_their_snapshots(filled: Home, name: str) -> Non
              "/": "slash"}  # fmt: skip
 
     async def play(shown: Screen) -> None:
-        await shown.press("5")
+        await shown.press("^")
         await shown.until_shows("6 processors")
         await shown.press(*[names.get(key, key) for key in keys[name]])
         if name == "beside":
@@ -176,7 +176,7 @@ def test_draft_and_form_match_their_snapshots(tmp_path: Path) -> None:
 
     async def play(shown: Screen) -> None:
         save_in_editor(shown, lambda _text: code.pop(0))
-        await shown.press("3")
+        await shown.press("2")
         await shown.until_shows("There are no networks yet")
         for name in ("shop/price", "till"):
             await shown.press("A")
@@ -199,7 +199,7 @@ def test_draft_and_form_match_their_snapshots(tmp_path: Path) -> None:
 )
 def test_without_unicode_and_without_colour(filled: Home, wishes: CockpitOptions) -> None:
     async def play(shown: Screen) -> None:
-        await shown.press("4")
+        await shown.press("6")
         await shown.until_shows("queues")
         await shown.press("greater_than_sign", "question_mark")
         assert shown.text.isascii() or not wishes.ascii

@@ -26,9 +26,9 @@ def test_k9s_deletes_with_ctrl_d_after_confirmation_and_goes_back_with_minus(hom
     sample_cluster.fill(home.control)
 
     async def play(screen: Screen) -> None:
-        await screen.press("4")
+        await screen.press("6")
         await screen.until_shows("queues")
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("6 processors")
         assert "+ _ scale" in screen.lines()[-1]
         await screen.press("ctrl+d")
@@ -66,7 +66,7 @@ def test_n_goes_from_one_problem_to_the_next(home: Home) -> None:
     sample_cluster.fill(home.control)
 
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("6 processors")
         seen = []
         for key in ("n", "n", "n", "n", "N"):
@@ -82,7 +82,7 @@ def test_n_goes_from_one_problem_to_the_next(home: Home) -> None:
 @pytest.mark.slow
 def test_b_in_a_list_reports_that_there_is_no_bottleneck(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         await screen.press("b")
         await screen.until_shows("no bottleneck in shop: all processors keep up")

@@ -17,7 +17,7 @@ def test_the_rights_that_end_are_reported(home: Home) -> None:
     networks.delete(home.control, "mall", force=True)
 
     async def play(screen: Screen) -> None:
-        await screen.press("2")
+        await screen.press("~")
         await screen.until_shows("1 network")
         await screen.press("M")
         await screen.type("mall")

@@ -124,7 +124,7 @@ def test_each_user_has_the_rights_of_the_token(two: Home) -> None:
         ):  # fmt: skip
             await read_until(full, "secret")
             seen = await read_until(limited, "shop")
-            await limited.send_json(["stdin", "5"])
+            await limited.send_json(["stdin", "^"])
             seen += await read_until(limited, "mail")
             await limited.send_json(["stdin", "P"])
             seen += await read_until(limited, "read-only")
@@ -132,7 +132,7 @@ def test_each_user_has_the_rights_of_the_token(two: Home) -> None:
             seen += await read_until(limited, "not available in a browser")
             assert "secret" not in seen
             assert "hidden" not in seen
-            await full.send_json(["stdin", "5"])
+            await full.send_json(["stdin", "^"])
             await read_until(full, "hidden")
             await full.send_json(["stdin", "P"])
             await read_until(full, "paused")
@@ -159,7 +159,7 @@ def test_a_deleted_token_ends_its_windows(two: Home) -> None:
             tokens.delete(two.control, "ana")
             await gone.until_closed()
             assert 'action="/login"' in await (await one.get(base)).text()
-            await kept.send_json(["stdin", "5"])
+            await kept.send_json(["stdin", "^"])
             await read_until(kept, "mail")
 
     with serve_cockpits(two) as base:
@@ -187,7 +187,7 @@ def test_a_browser_logs_in_and_shows_the_cockpit(two: Home, tmp_path: Path) -> N
                 "document.querySelector('form').requestSubmit()"
             )
             await page.until_shows("1 network", "shop")
-            await page.press("5")
+            await page.press("^")
             await page.until_shows("3 processors", "mail")
             assert page.refused == []
 

@@ -23,7 +23,7 @@ async def until_beside(screen: Screen, text: str) -> None:
 
 
 async def at_processors(screen: Screen) -> None:
-    await screen.press("5")
+    await screen.press("^")
     await screen.until_shows("6 processors")
 
 
@@ -43,7 +43,7 @@ def test_side_panel_follows_the_cursor_and_cycles_details_logs_and_charts(
         await until_beside(screen, "processor orders/mail logs")
         await screen.press("|")
         await until_beside(screen, "processor orders/mail stats")
-        await screen.press("6")
+        await screen.press("7")
         await until_beside(screen, "agent h1 stats")
         await screen.press("\\")
         await screen.until(lambda: not screen.main_screen.split_view.views, "nothing beside")
@@ -111,7 +111,7 @@ def test_keys_typed_while_the_cockpit_closes_are_ignored(home: Home) -> None:
         main_screen = screen.main_screen
         screen.app.exit()
         await screen.until(lambda: not main_screen.is_attached, "the end")
-        main_screen.on_key(events.Key("7", "7"))
+        main_screen.on_key(events.Key("8", "8"))
         assert main_screen.view.word == "overview"
 
     home.play(play)

@@ -70,7 +70,7 @@ def test_cells_with_a_background_keep_their_colours_in_a_highlighted_row(
 @pytest.mark.parametrize("name", ["light", "contrast"])
 def test_theme_with_a_background_paints_it_everywhere(home: Home, name: str) -> None:
     async def play(shown: Screen) -> None:
-        for key in ("1", "3", "5", "question_mark"):
+        for key in ("1", "2", "^", "question_mark"):
             await shown.press(key)
             strips = shown.app.screen._compositor.render_strips()
             bare = [part.text for strip in strips for part in strip if not part.style.bgcolor]

@@ -60,7 +60,7 @@ def test_keys_are_applied_in_order_through_several_views(
     async def act(screen: Screen) -> None:
         store.answers.clear()
         # Networks, into the network, the last processor, its description, scrolled to the end.
-        await screen.press("2", "enter", "G", "d")
+        await screen.press("~", "enter", "G", "d")
         assert screen.main_screen.view.word == "networks"
         store.answers.set()
         await screen.until_shows("▸ processor shop/store describe")
@@ -74,7 +74,7 @@ def test_the_cursor_moves_and_a_change_is_for_the_row_it_reaches(
 ) -> None:
     async def act(screen: Screen) -> None:
         store.answers.clear()
-        await screen.press("5", "j", "+", "enter")
+        await screen.press("^", "j", "+", "enter")
         store.answers.set()
         await screen.until_shows("shop/parse scaled to concurrency 3")
         assert processors.find(home.control, "shop/parse").spec.concurrency == 3
@@ -92,7 +92,7 @@ def test_a_command_about_the_object_under_the_cursor_waits_for_it(
 ) -> None:
     async def act(screen: Screen) -> None:
         store.answers.clear()
-        await screen.press("5", "colon")
+        await screen.press("^", "colon")
         await screen.type(typed)
         await screen.press("enter")
         store.answers.set()
@@ -107,7 +107,7 @@ def test_buffered_keys_are_shown_and_escape_discards_them(
 ) -> None:
     async def act(screen: Screen) -> None:
         store.answers.clear()
-        await screen.press("5", "j", "K")
+        await screen.press("^", "j", "K")
         screen.clock.pass_by(2)
         screen.main_screen.tick()
         await screen.until_shows("waiting for data, then: j K   Esc discards")
@@ -130,7 +130,7 @@ def test_opening_another_view_does_not_wait_for_buffered_keys(
 ) -> None:
     async def act(screen: Screen) -> None:
         store.answers.clear()
-        await screen.press("5", "j", "enter", "4")
+        await screen.press("^", "j", "enter", "6")
         assert screen.main_screen.view.word == "queues"
         store.answers.set()
         await screen.until_shows("5 queues")
@@ -146,7 +146,7 @@ def test_typeahead_does_not_answer_an_unseen_prompt(
 ) -> None:
     async def act(screen: Screen) -> None:
         store.answers.clear()
-        await screen.press("5", "K", "y")
+        await screen.press("^", "K", "y")
         store.answers.set()
         await screen.until_shows("$ flowctl stop shop/mail")
         await screen.until_shows("ignored y: the confirmation was not on the screen yet")
@@ -161,7 +161,7 @@ def test_keys_are_ignored_with_a_message_where_the_data_cannot_be_read(
 ) -> None:
     async def act(screen: Screen) -> None:
         store.answers.clear()
-        await screen.press("5", "j", "K")
+        await screen.press("^", "j", "K")
         store.lost = True
         store.answers.set()
         await screen.until_shows("ignored j K: the data cannot be read")
@@ -178,7 +178,7 @@ def test_search_typed_before_the_graph_loads_is_applied(
 ) -> None:
     async def act(screen: Screen) -> None:
         store.answers.clear()
-        await screen.press("3", "slash")
+        await screen.press("2", "slash")
         await screen.type("store")
         await screen.press("enter")
         store.answers.set()
@@ -195,10 +195,10 @@ def test_page_size_is_known_at_the_first_key_press(home: Home) -> None:
     sample_cluster.fill(home.control)
 
     async def act(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("6 processors")
-        await screen.press("4")
-        screen.main_screen.take("5", "5")  # its last data is shown at once, before the layout
+        await screen.press("6")
+        screen.main_screen.take("^", "^")  # its last data is shown at once, before the layout
         view = screen.main_screen.view
         assert isinstance(view, ListView)
         while not view.answered:

@@ -42,7 +42,7 @@ def test_undoing_a_change_made_elsewhere_requires_confirmation(home: Home) -> No
 @pytest.mark.slow
 def test_undo_past_an_irreversible_change_requires_confirmation(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         await screen.press("+", "enter")
         await screen.until_shows("shop/mail scaled to concurrency 3")

@@ -31,7 +31,7 @@ def test_columns_are_those_of_the_file_and_are_read_again(home: Home) -> None:
     )
 
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         assert screen.content()[0].split() == ["CONC.", "WHO▼", "NETWORK"]
         assert screen.content()[1].split() == ["2", "st…e", "shop"]
@@ -153,7 +153,7 @@ def test_plugins_run_commands_and_programs_on_the_selected_object(home: Home) ->
     (home.folder / "plugins.toml").write_text(PLUGINS.replace("FILE", str(file)))
 
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         await screen.press("I")
         await screen.until_shows("it is shop/mail with 2 $(id)")
@@ -179,7 +179,7 @@ def test_plugins_are_explained_and_found(home: Home) -> None:
     (home.folder / "plugins.toml").write_text(PLUGINS)
 
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         await screen.press("?")
         await screen.until_shows("Plugins")
@@ -197,7 +197,7 @@ def test_dangerous_plugin_is_rejected_in_read_only_mode(home: Home) -> None:
     (home.folder / "plugins.toml").write_text(PLUGINS.replace("FILE", str(file)))
 
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         await screen.press("B")
         await screen.until_shows("read-only mode: changes are disabled")

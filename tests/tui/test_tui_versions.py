@@ -30,7 +30,7 @@ def test_a_version_is_compared_and_restored(home: Home) -> None:
     change(home)
 
     async def play(screen: Screen) -> None:
-        await screen.press("2")
+        await screen.press("~")
         await screen.until_shows("1 network")
         await screen.press("v")
         await screen.until_shows("3 versions")
@@ -61,7 +61,7 @@ def test_the_versions_of_a_processor(home: Home) -> None:
     processors.scale(home.control.for_user("cli", "flowctl scale shop/store=9"), "shop/store", "9")
 
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         await screen.type("/mail")
         await screen.press("enter", "v")

@@ -67,7 +67,7 @@ def test_link_works_once_and_opens_the_cockpit(home: Home) -> None:
             assert (await browser.get(base, headers={"Host": "evil.example"})).status == 403
             async with browser.ws_connect(f"{base}/ws?width=80&height=24") as line:
                 await read_until(line, "shop")
-                await line.send_json(["stdin", "5"])
+                await line.send_json(["stdin", "^"])
                 await read_until(line, "mail")
         async with aiohttp.ClientSession() as late:
             assert (await late.get(link)).status == 403
@@ -82,7 +82,7 @@ def test_browser_shows_the_cockpit_without_external_requests(home: Home, tmp_pat
     async def visit(base: str, link: str) -> None:
         async with browser.open_page(base, link) as page:
             await page.until_shows("1 network", "shop")
-            await page.press("5")
+            await page.press("^")
             await page.until_shows("3 processors", "mail")
             assert {urlsplit(item).hostname for item in page.answered} == {"127.0.0.1"}
             assert page.refused == []

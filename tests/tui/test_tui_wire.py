@@ -10,7 +10,7 @@ from tests.screen import Home, Screen
 @pytest.mark.slow
 def test_only_changed_cells_are_sent(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         main_screen, sent = screen.main_screen, []
         grid = main_screen.view.grid  # type: ignore[attr-defined]
@@ -37,7 +37,7 @@ def test_only_changed_cells_are_sent(home: Home) -> None:
 @pytest.mark.slow
 def test_unchanged_screen_sends_nothing(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("4")
+        await screen.press("6")
         await screen.until_shows("queues")
         grid = screen.main_screen.view.grid  # type: ignore[attr-defined]
         sent: list[Region] = []

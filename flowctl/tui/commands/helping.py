@@ -28,7 +28,7 @@ from flowctl.tui.core.view import View
 from flowctl.tui.core.view_history import ViewPlace, view_name
 
 TABS = ("overview", "graph", "tasks", "runs", "errors", "queues", "hosts", "logs")
-"""The views that the header names. Their keys are older than their order."""
+"""The views that the header names. The key of each is its number, from 1."""
 COMMON = (
     "approvals",
     "schedules",

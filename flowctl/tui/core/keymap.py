@@ -60,6 +60,9 @@ _NEWER = frozenset(
         "trace.slowest",
         "view.runs",
         "view.errors",
+        "view.networks",
+        "view.processors",
+        "view.events",
     }
     | {f"network.{verb}" for verb in ("pause", "start", "restart", "stop", "rename", "copy")}
 )

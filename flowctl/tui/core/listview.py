@@ -39,7 +39,7 @@ from flowctl.tui.core.view import View
 from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.widgets.grid import Grid
 
-FIRST_NETWORK = "press `3` to build a network in the graph, or enter `:apply RECIPE`"
+FIRST_NETWORK = "press `2` to build a network in the graph, or enter `:apply RECIPE`"
 
 
 def with_task_names(whole: Board, names: Mapping[Address, str]) -> Board:

@@ -44,7 +44,7 @@ class View(Widget, inherit_bindings=False):
     signs: ClassVar[tuple[tuple[str, str], ...]] = ()
     """Symbols with their meaning, for the help."""
     key: ClassVar[str] = ""
-    """The key that opens it, if any."""
+    """The key that opens it, if any; a tab also has its number."""
     first_hints: ClassVar[tuple[str, ...]] = ()
     """The IDs of the actions whose hints matter more here than elsewhere."""
     filter_hint: ClassVar[str] = ""
@@ -341,12 +341,12 @@ def opens(word: str) -> Handler:
     return on(View, lambda view: view.do_open(word))
 
 
-def switch(name: str, key: str, words: str, word: str, scope: str = "global") -> Action:
+def switch(
+    name: str, keys: tuple[str, ...], words: str, word: str, scope: str = "global"
+) -> Action:
     """Return the action that switches to the view `word`."""
     handler = on(View, lambda view: view.main_screen.navigation.do_view(word))
-    return Action(
-        name, (key,) if key else (), words, Group.VIEWS, scope, handler=handler, switches_view=True
-    )
+    return Action(name, keys, words, Group.VIEWS, scope, handler=handler, switches_view=True)
 
 
 def moves(scope: str, group: Group, first: str, last: str) -> tuple[Action, ...]:

@@ -93,7 +93,7 @@ class Events(EventList):
     word = "events"
     also = ("feed",)
     words = "Events, newest first; Tab shows the change history"
-    key = "8"
+    key = '"'
     kind = "event"
     none = "no events; daemons record here what they start, stop and notice"
     takes = True
@@ -111,7 +111,7 @@ class Events(EventList):
                 _EVENT,
                 handler=on(EventList, lambda view: view.do_follow()),
             ),
-            switch("feed.other", "tab", "show the change history", "history", scope="events"),
+            switch("feed.other", ("tab",), "show the change history", "history", scope="events"),
         )
 
     def reader(self) -> Read:
@@ -175,7 +175,7 @@ class History(EventList):
                 _CHANGE,
                 handler=on(EventList, lambda view: view.do_follow()),
             ),
-            switch("journal.other", "tab", "show the events", "events", scope="history"),
+            switch("journal.other", ("tab",), "show the events", "events", scope="history"),
             Action(
                 "journal.command",
                 ("e",),

@@ -51,7 +51,6 @@ class Logs(SearchableView):
     word = "logs"
     also = ("log",)
     words = "Logs of daemons, workers and functions on all hosts"
-    key = "7"
     takes = True
     period = 0.5
 

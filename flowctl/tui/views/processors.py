@@ -13,7 +13,7 @@ class Processors(ListView):
     word = "processors"
     also = ()
     words = "Processors: desired and running concurrency, errors"
-    key = "5"
+    key = "^"
     kind = "processor"
 
     def show(self, value: Any, *, stale: bool) -> None:

@@ -63,7 +63,6 @@ class Graph(PanelledView):
     word = "graph"
     also = ("g", "topology")
     words = "Watch and build a flow: rates, backlogs, bottleneck"
-    key = "3"
     one_network = takes = True
     signs = (
         ("● ○ ‖ ■", "running; idle or not yet running; paused or closed; stopped"),

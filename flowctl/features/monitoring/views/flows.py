@@ -17,7 +17,7 @@ class Networks(ListView):
     word = "networks"
     also = ("flows", "fl")
     words = "All apps and networks: waiting messages, problems"
-    key = "2"
+    key = "~"
     kind = "network"
 
     def reader(self) -> Read:

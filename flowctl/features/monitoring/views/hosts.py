@@ -27,7 +27,6 @@ class HostsView(ListView):
     also = ("agents", "nodes", "top")
     words = "Hosts: their resources, servers, schedulers and backups"
     none = "no agents; start one with `flowctl up -d` or `flowctl host install HOST`"
-    key = "6"
     kind = "agent"
     period = 2.0
 

@@ -63,7 +63,6 @@ class OverviewView(Dashboard):
     word = "overview"
     also = ("pulse",)
     words = "Overview: problems and causes, runs, load, queues, hosts"
-    key = "1"
     scopes = frozenset({"object", "pick", "outline", "dashboard"})
     period = 2.0
     lasting = True

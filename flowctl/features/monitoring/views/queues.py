@@ -33,7 +33,6 @@ class Queues(ListView):
     word = "queues"
     also = ()
     words = "Queues and dead letters: depth, rates, time to empty"
-    key = "4"
     kind = "queue"
 
     def make_grid(self) -> Grid:

@@ -50,7 +50,7 @@ def test_alerts_link_to_their_object_and_appear_in_the_feed(home: Home) -> None:
         assert "critical" in screen.text
         await screen.press("d")
         await screen.until_shows("processor shop/parse describe")
-        await screen.press("8")
+        await screen.press('"')
         await screen.until_shows("raised shop/parse has had no executor")
 
     home.play(play)
@@ -97,7 +97,7 @@ def test_header_counts_the_problems_of_the_overview_in_every_view(home: Home) ->
     async def play(screen: Screen) -> None:
         before = screen.main_screen.view.reading.value.failures
         assert f"✗ {before} problem" in screen.lines()[0]
-        await screen.press("5")
+        await screen.press("^")
         await screen.ready()
         home.control.store.alerts.change([replace(alert(home), rule="own")], [])
         screen.clock.pass_by(6)
@@ -121,7 +121,7 @@ def test_a_stalled_processor_is_marked_in_the_graph_with_its_call(home: Home) ->
     home.control.store.alerts.change([replace(alert(home), rule="no-progress", sentence=text)], [])
 
     async def play(screen: Screen) -> None:
-        await screen.press("3")
+        await screen.press("2")
         await screen.until_shows("✗ stalled")
         await screen.press("1")
         await screen.until_shows(text)

@@ -19,7 +19,7 @@ def view(shown: Screen) -> Graph:
 
 
 async def begin_draft(shown: Screen) -> None:
-    await shown.press("3")
+    await shown.press("2")
     await shown.until(lambda: isinstance(shown.main_screen.view, Graph), "the graph")
     await shown.ready()
     await shown.press("E")

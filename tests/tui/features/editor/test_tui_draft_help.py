@@ -41,7 +41,7 @@ def view(shown: Screen) -> Graph:
 
 
 async def open_graph(shown: Screen) -> None:
-    await shown.press("3")
+    await shown.press("2")
     await shown.until(lambda: isinstance(shown.main_screen.view, Graph), "the graph")
     await shown.ready()
 
@@ -187,7 +187,7 @@ def test_a_message_for_a_join_names_its_arguments(home: Home) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("key", ["2", "3"])
+@pytest.mark.parametrize("key", ["~", "2"])
 def test_failures_are_one_key_away(home: Home, key: str) -> None:
     socket = "shop.parse.do.dead"
     queues.ensure(home.control, [socket])
@@ -195,10 +195,10 @@ def test_failures_are_one_key_away(home: Home, key: str) -> None:
 
     async def play(shown: Screen) -> None:
         await shown.press(key)
-        await shown.until_shows("parse" if key == "3" else "shop")
+        await shown.until_shows("parse" if key == "2" else "shop")
         await shown.ready()
         await shown.press("m")
-        if key == "3":
+        if key == "2":
             await shown.until_shows("The calls of these dead letters are no longer on record.")
             await shown.press("enter")
         await shown.until_shows("calls no longer on record")

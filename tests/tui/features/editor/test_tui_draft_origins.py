@@ -60,7 +60,7 @@ def test_the_graph_names_the_recipe_file_before_an_edit(managed: Home) -> None:
 @pytest.mark.slow
 def test_code_edited_from_a_list_names_the_recipe_file(managed: Home) -> None:
     async def play(shown: Screen) -> None:
-        await shown.press("5")
+        await shown.press("^")
         await shown.until_shows("price")
         await shown.ready()
         save_in_editor(shown, lambda page: page.replace("return order", "return 1"))
@@ -79,7 +79,7 @@ def test_an_edited_text_names_the_recipe_file_before_it_is_applied(managed: Home
         await shown.press("e")
         await shown.until_shows("Apply this draft?")
         assert "managed by sales.yaml: W saves the draft there" in shown.text
-        await shown.press("escape", "5")
+        await shown.press("escape", "^")
         await shown.until(lambda: shown.main_screen.view.word == "processors", "the list")
         await shown.ready()
         save_in_editor(shown, lambda page: page.replace("return 1", "return 2"))

@@ -61,7 +61,7 @@ def test_no_key_leaves_an_outdated_picture(home: Home) -> None:
     keys = random.Random(7)
 
     async def play(shown: Screen) -> None:
-        await shown.press("3")
+        await shown.press("2")
         await shown.until_shows("p00")
         await shown.press("E")
         await shown.until_shows("draft: no changes")
@@ -85,7 +85,7 @@ def test_no_size_and_no_change_by_others_leaves_an_outdated_picture(home: Home) 
     random_ = random.Random(11)
 
     async def play(shown: Screen) -> None:
-        await shown.press("3")
+        await shown.press("2")
         await shown.until_shows("p00")
         await shown.press("E", "+")
         await shown.until_shows("draft: 1 changed")

@@ -24,7 +24,7 @@ def replace_text(screen: Screen, before: str, after: str) -> None:
 @pytest.mark.slow
 def test_an_edit_shows_its_plan_and_is_applied_by_y(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         await open_recipe(screen)
         replace_text(screen, "concurrency: 2", "concurrency: 6")
@@ -50,7 +50,7 @@ def test_an_edit_shows_its_plan_and_is_applied_by_y(home: Home) -> None:
 @pytest.mark.slow
 def test_invalid_edit_is_reported_and_reopened(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         await open_recipe(screen)
         replace_text(screen, "concurrency: 2", "concurency: 2")
@@ -66,7 +66,7 @@ def test_invalid_edit_is_reported_and_reopened(home: Home) -> None:
 @pytest.mark.slow
 def test_editing_without_a_terminal_is_reported(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         await screen.press("e")
         await screen.until_shows("Code of")
@@ -79,7 +79,7 @@ def test_editing_without_a_terminal_is_reported(home: Home) -> None:
 @pytest.mark.slow
 def test_read_only_user_cannot_edit(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         await screen.press("e")
         await screen.until_shows("read-only")

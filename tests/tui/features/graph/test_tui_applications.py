@@ -110,8 +110,8 @@ def test_table_of_tasks_shows_all_figures_and_leads_to_the_failure(home: Home) -
 
     async def play(shown: Screen) -> None:
         await open_graph(shown, "saas")
-        await shown.until_shows("# all tasks")
-        await shown.press("#")
+        await shown.until_shows("3 all tasks")
+        await shown.press("3")
         await shown.until_shows("P95")
         titles, first, *_ = (row.split() for row in shown.content())
         assert {"TASK", "RATE", "FAIL", "P50", "P95", "WAIT", "AGE", "TIME"} <= set(titles)

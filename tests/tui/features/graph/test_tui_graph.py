@@ -72,9 +72,9 @@ def play(
 @pytest.mark.slow
 def test_key_3_opens_the_graph_and_arrows_follow_the_plugs(home: Home) -> None:
     async def act(screen: Screen) -> None:
-        await screen.press("2")
+        await screen.press("~")
         await screen.until_shows("1 network")
-        await screen.press("3")
+        await screen.press("2")
         await screen.until(lambda: view(screen).graph_widget.cursor, "a cursor")
         assert "network shop graph" in screen.lines()[0]
         for key, name in (
@@ -90,10 +90,10 @@ def test_key_3_opens_the_graph_and_arrows_follow_the_plugs(home: Home) -> None:
 @pytest.mark.slow
 def test_key_3_on_a_processor_opens_its_card(home: Home) -> None:
     async def act(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         name = screen.main_screen.view.target().name  # type: ignore[union-attr]
-        await screen.press("j", "3")
+        await screen.press("j", "2")
         await screen.until(lambda: screen.main_screen.view.word == "graph", "the graph")
         await screen.until_shows("╭─ shop ")
         assert view(screen).target().name not in ("", name)  # type: ignore[union-attr]

@@ -14,7 +14,7 @@ def test_send_is_drawn_and_its_line_names_the_sockets(home) -> None:
     home.control.store.learned_sends.record({(ids["mail.do"], ids["store.do"]): 1}, ())
 
     async def play(screen) -> None:
-        await screen.press("3")
+        await screen.press("2")
         await screen.until_shows("sends")
         await screen.press("g", "right")
         await screen.until_shows("mail.do → store.do")

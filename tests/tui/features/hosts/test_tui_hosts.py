@@ -18,7 +18,7 @@ def busy(home: Home) -> Home:
 
 
 async def at_hosts(screen: Screen) -> None:
-    await screen.press("6")
+    await screen.press("7")
     await screen.until_shows("3 hosts")
 
 

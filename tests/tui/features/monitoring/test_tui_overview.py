@@ -69,7 +69,7 @@ def test_repair_key_is_shown_where_it_is_available(busy: Home, *, readonly: bool
         await screen.press("0")
         await screen.until_shows("dead letters")
         assert ("Q retries them" in screen.text) is not readonly
-        await screen.press("escape", "5")
+        await screen.press("escape", "^")
         await screen.until_shows("6 processors")
         await screen.press("?")
         await screen.until_shows("Keys in processors")

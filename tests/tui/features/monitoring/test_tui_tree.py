@@ -67,7 +67,7 @@ def test_processors_are_scaled_and_queues_purged_in_the_tree(home: Home) -> None
     sample_cluster.fill(home.control)
 
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("6 processors")
         await screen.type("/^parse orders")
         await screen.press("enter", "x")

@@ -21,13 +21,13 @@ def test_a_report_is_shown_and_cannot_be_left(home: Home, tmp_path: Path) -> Non
 
     async def play(screen: Screen) -> None:
         assert "report of noon" in screen.lines()[0]
-        await screen.press("3")
+        await screen.press("2")
         await screen.until_shows("b bottleneck")
         await screen.until(lambda: "store" in screen.text and "▶" in screen.text, "the graph")
         assert "J send" not in screen.text
         await screen.press("A")
         await screen.until_shows("read-only mode")
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("3 processors")
         await screen.press("colon")
         await screen.type("logs")

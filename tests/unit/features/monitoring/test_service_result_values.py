@@ -75,7 +75,7 @@ def test_cockpit_charts_result_values(home: Home) -> None:
     record(home.control, 10, -40)
 
     async def play(screen: Screen) -> None:
-        await screen.press("5")
+        await screen.press("^")
         await screen.until_shows("2 processors")
         await screen.type("/parse")
         await screen.press("enter", "s")
