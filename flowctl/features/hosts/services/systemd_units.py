@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import pwd
+import re
 import shutil
 import subprocess
 import sys
@@ -37,6 +38,8 @@ CONFIG = Path("/etc/flowctl/config.toml")
 USER = "flowctl"
 HIDDEN = (Path("/root"), Path("/home"), Path("/run/user"))
 """What ProtectHome= of the units hides from the daemons."""
+_FIRST_RELEASES = {"DelegateSubgroup": 254}
+"""The keys that only newer releases of systemd know."""
 _NOT_STARTED = ("failed", "activating")
 """States of a unit whose start has failed; it is `activating` while systemd waits to try again."""
 
@@ -104,9 +107,20 @@ def texts_of(
         target: "".join(
             f"{_adapt_line(program, line, options, root)}\n"
             for line in find_file(name).read_text().splitlines()
+            if not _is_unknown(line, root)
         )
         for target, name in files_of(program).items()
     }
+
+
+def _is_unknown(line: str, root: Path) -> bool:
+    """Return whether the systemd of this machine would complain of a line at each reload."""
+    first = _FIRST_RELEASES.get(line.partition("=")[0])
+    if first is None or root != Path("/") or not shutil.which("systemctl"):
+        return False
+    shown = subprocess.run(["systemctl", "--version"], capture_output=True, text=True, check=False)
+    release = re.match(r"systemd (\d+)", shown.stdout)
+    return release is not None and int(release[1]) < first
 
 
 def _adapt_line(program: str, line: str, options: Sequence[str] | None, root: Path) -> str:

@@ -69,3 +69,16 @@ def test_a_unit_keeps_its_options_until_it_gets_others(tmp_path):
     assert install(options=["--label", "gpu=yes"]) == "--port 8001 --label gpu=yes"
     assert install() == "--port 8001 --label gpu=yes"
     assert install(options=[]) == "--port 8001"
+
+
+@pytest.mark.parametrize(
+    ("version", "has_key"), [("252 (252.38-1~deb12u1)", False), ("254 (254-1)", True)]
+)
+def test_a_unit_has_only_keys_that_its_systemd_knows(version, has_key, tmp_path, monkeypatch):
+    program = tmp_path / "systemctl"
+    program.write_text(f"#!/bin/sh\necho 'systemd {version}'\n")
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    lines = systemd_units.texts_of("agentd")["flowctl-agentd.service"].splitlines()
+    assert "Delegate=yes" in lines
+    assert ("DelegateSubgroup=agent" in lines) == has_key
