@@ -15,7 +15,7 @@ from agentd.runtime.log_records import show_log_records
 from agentd.runtime.process import die_with
 from flowctl.base.config.settings import load
 from flowctl.errors import FlowError
-from flowctl.model.local_run import Ending, LocalRunOrder, read, write
+from flowctl.model.local_run import Ending, LocalRunRequest, read, write
 
 INTERRUPTED = 130
 
@@ -26,14 +26,14 @@ def main(arguments: list[str]) -> int:
     die_with(os.getppid())
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        order = read(file.read_bytes(), LocalRunOrder)
+        run_request = read(file.read_bytes(), LocalRunRequest)
         show_log_records()
         for logger_name in ("agentd", "call", "flowctl"):
             logging.getLogger(logger_name).setLevel(logging.WARNING)
-        if not order.capture:
+        if not run_request.capture:
             _show_output()
         with open_local(load()) as local:
-            ending = (_compare if order.comparison else _run)(local, order, file)
+            ending = (_compare if run_request.comparison else _run)(local, run_request, file)
     except FlowError as error:
         ending = Ending(trouble=error.message, remedy=error.remedy)
     except KeyboardInterrupt:
@@ -42,11 +42,11 @@ def main(arguments: list[str]) -> int:
     return 0
 
 
-def _run(local: LocalControl, order: LocalRunOrder, file: Path) -> Ending:
-    runners = list(load_runners(local.control, order))
-    if order.capture:
+def _run(local: LocalControl, run_request: LocalRunRequest, file: Path) -> Ending:
+    runners = list(load_runners(local.control, run_request))
+    if run_request.capture:
         file.write_bytes(b"")  # the code is loaded: the time limit begins
-    local_queue = LocalQueue(local, runners, order)
+    local_queue = LocalQueue(local, runners, run_request)
     try:
         local_queue.run()
     finally:
@@ -55,10 +55,10 @@ def _run(local: LocalControl, order: LocalRunOrder, file: Path) -> Ending:
     return local_queue.ending()
 
 
-def _compare(local: LocalControl, order: LocalRunOrder, _file: Path) -> Ending:
+def _compare(local: LocalControl, run_request: LocalRunRequest, _file: Path) -> Ending:
     from agentd.local.comparison import compare
 
-    compare(local, order)
+    compare(local, run_request)
     return Ending()
 
 

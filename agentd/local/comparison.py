@@ -41,7 +41,7 @@ from flowctl.model.calls.comparisons import (
     SocketSample,
 )
 from flowctl.model.calls.composition_outlines import OUTLINE
-from flowctl.model.calls.error_places import place_of
+from flowctl.model.calls.error_locations import location_of
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.output_differences import (
     RESULT,
@@ -51,7 +51,7 @@ from flowctl.model.calls.output_differences import (
     differences,
     shortened,
 )
-from flowctl.model.local_run import LocalRunOrder
+from flowctl.model.local_run import LocalRunRequest
 from flowctl.portable.formats.references import full_size
 from flowctl.portable.formats.unset_marks import without_marks
 
@@ -68,10 +68,10 @@ _DETAIL = 200
 Write = Callable[[CallFinding | SocketNote], None]
 
 
-def compare(local: LocalControl, order: LocalRunOrder) -> None:
-    """Carry out the comparison of an order; `local` is the home with the new code."""
-    assert order.comparison is not None
-    comparison = order.comparison
+def compare(local: LocalControl, run_request: LocalRunRequest) -> None:
+    """Carry out the comparison of a request; `local` is the home with the new code."""
+    assert run_request.comparison is not None
+    comparison = run_request.comparison
     with ExitStack() as stack:
         findings = stack.enter_context(Path(comparison.findings).open("ab", buffering=0))
 
@@ -86,7 +86,7 @@ def compare(local: LocalControl, order: LocalRunOrder) -> None:
             )
             # Sets have the same order in both versions; records had any, so the new code gets two.
             variables = {"PYTHONHASHSEED": str(1 + (is_new and is_second))}
-            version = SingleCalls(home, order, comparison.processor, variables)
+            version = SingleCalls(home, run_request, comparison.processor, variables)
             stack.callback(version.runner.stop)
             return version
 
@@ -96,7 +96,7 @@ def compare(local: LocalControl, order: LocalRunOrder) -> None:
             write(SocketNote(socket=sample.socket, broken=broken, unavailable=unavailable))
             if not broken:
                 sample = replace(sample, runs_applied=sample.runs_applied and not unavailable)
-                stopped = _SocketRun(sample, start, write).run(order.seconds)
+                stopped = _SocketRun(sample, start, write).run(run_request.seconds)
                 write(SocketNote(socket=sample.socket, stopped=stopped))
 
 
@@ -291,7 +291,7 @@ class _SocketRun:
 
     def _describe_failure(self, failure: Failure) -> str:
         """Return a failure in one line, with the place that raised it."""
-        place = place_of(failure.traceback)
+        place = location_of(failure.traceback)
         text = shortened(f"{failure.type}: {failure.message}", _DETAIL)
         return f"{text} ({shortened(place)})" if place else text
 

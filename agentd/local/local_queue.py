@@ -37,7 +37,7 @@ from flowctl.model.addresses import QueueName, is_dead
 from flowctl.model.calls.held_calls import HeldCall, HoldReason
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Outgoing
-from flowctl.model.local_run import Ending, LocalRunOrder
+from flowctl.model.local_run import Ending, LocalRunRequest
 from flowctl.model.networks.flow import SocketSpec, Track
 
 BATCH = 64
@@ -54,11 +54,11 @@ class LocalQueue:
         self,
         local: LocalControl,
         runners: Iterable[ProcessorRunner],
-        order: LocalRunOrder,
+        run_request: LocalRunRequest,
         delivery: DeliveryOrder | None = None,
     ) -> None:
         self._control, self._broker, self._clock = local
-        self._order = order
+        self._run_request = run_request
         self._delivery = delivery or DeliveryOrder()
         self.scheduler = LocalScheduler(local)
         self._duplicates = Duplicates(self._control, _WORKER)
@@ -86,11 +86,11 @@ class LocalQueue:
         """Whether only the scheduler works."""
         self._calls = 0
         self.serve(runners)
-        self._broker.publish_in_turn(order.begin)
+        self._broker.publish_in_turn(run_request.begin)
 
     def serve(self, runners: Iterable[ProcessorRunner]) -> None:
         """Add processors; the time limit begins."""
-        seconds = self._order.seconds
+        seconds = self._run_request.seconds
         self._end = SystemClock.monotonic() + seconds if seconds else inf
         self.scheduler.declare_queues()
         for runner in runners:
@@ -156,15 +156,15 @@ class LocalQueue:
             dead=sum(depth.ready for depth in dead.values()),
             waited=self._clock.skipped,
             stopped=stopped,
-            is_late=stopped == _time_limit_text(self._order),
+            is_late=stopped == _time_limit_text(self._run_request),
         )
 
     def _reached_limit(self) -> str:
         """Return which limit of the run was reached, or an empty text."""
-        if 0 < self._order.calls <= self._calls:
+        if 0 < self._run_request.calls <= self._calls:
             return f"stopped after {plural(self._calls, 'call')}, the limit of a run"
         if SystemClock.monotonic() >= self._end:
-            return _time_limit_text(self._order)
+            return _time_limit_text(self._run_request)
         return ""
 
     def _read_cancellations(self) -> None:
@@ -191,7 +191,7 @@ class LocalQueue:
                 self._commit(self._ended)
             return False
         # With `capture`, a function may end this process, so outcomes are recorded at once.
-        most = 1 if self._order.capture else BATCH
+        most = 1 if self._run_request.capture else BATCH
         has_worked = is_interrupted = False
         while len(self._ended) < most and not is_interrupted and self._deliver():
             has_worked = True
@@ -348,7 +348,7 @@ class LocalQueue:
             self._run_batch(half)
 
     def _run(self, call: ActiveCall) -> CallEnd:
-        if self._order.capture:  # the function may end this process
+        if self._run_request.capture:  # the function may end this process
             now = self._clock.now()
             records = [member.running_record(now) for member in call.members or [call]]
             self._control.store.traffic.recorder.begin(records)
@@ -390,5 +390,5 @@ class LocalQueue:
             self._broker.publish_in_turn(due)
 
 
-def _time_limit_text(order: LocalRunOrder) -> str:
-    return f"stopped after {order.seconds:g} s, the time limit"
+def _time_limit_text(run_request: LocalRunRequest) -> str:
+    return f"stopped after {run_request.seconds:g} s, the time limit"

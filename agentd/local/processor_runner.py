@@ -52,7 +52,7 @@ from flowctl.errors import Refused
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.placement import Assignment
-from flowctl.model.local_run import LocalRunOrder
+from flowctl.model.local_run import LocalRunRequest
 from flowctl.model.networks.flow import Processor, SourceKind, Task
 from flowctl.model.states import DeploymentStatus, Desired
 from flowctl.portable.tasks import sending
@@ -247,7 +247,7 @@ class DebuggedSource:
 
 
 def load_runners(
-    control: Control, order: LocalRunOrder, shared: SharedSwitcher | None = None
+    control: Control, run_request: LocalRunRequest, shared: SharedSwitcher | None = None
 ) -> Iterator[ProcessorRunner]:
     """Yield a runner for each processor of the network, with its code loaded.
 
@@ -259,13 +259,13 @@ def load_runners(
     """
     switcher = shared or ModuleSwitcher()
     store = control.store
-    processors = store.flows.processors(order.network)
+    processors = store.flows.processors(run_request.network)
     deployments = [_deployment(control, processor) for processor in processors]
     assignments = store.fleet.assignments_of(deployments)
     # Before any code is loaded: afterwards the variables that installers need are gone.
     built = [_build(control, assignment, is_shared=bool(shared)) for assignment in assignments]
     for assignment, environment in zip(assignments, built, strict=True):
-        yield _runner(control, order, switcher, assignment, environment)
+        yield _runner(control, run_request, switcher, assignment, environment)
 
 
 def load_apart(
@@ -333,7 +333,7 @@ def _deployment(control: Control, processor: Processor) -> Deployment:
 
 def _runner(
     control: Control,
-    order: LocalRunOrder,
+    run_request: LocalRunRequest,
     switcher: ModuleSwitcher | SharedSwitcher,
     assignment: Assignment,
     environment: BuiltEnvironment,
@@ -365,8 +365,8 @@ def _runner(
         values=value_folder(control, _as_own_user(assignment), identity),
         tasks=tasks,
         ignored=ignored,
-        post_mortem=order.post_mortem,
-        screen=RecordingConsole() if order.capture else PassthroughConsole(),
+        post_mortem=run_request.post_mortem,
+        screen=RecordingConsole() if run_request.capture else PassthroughConsole(),
     )
 
 

@@ -13,7 +13,7 @@ from agentd.local.local_queue import LocalQueue
 from agentd.local.processor_runner import ProcessorRunner, load_runners
 from agentd.local.shared_process import SharedPython, SharedSwitcher
 from flowctl.base.config.settings import Settings
-from flowctl.model.local_run import LocalRunOrder
+from flowctl.model.local_run import LocalRunRequest
 
 LOCK = threading.RLock()
 """Variables, folder and dispatcher belong to the process, so threads take turns."""
@@ -25,7 +25,7 @@ class SharedFlow:
     def __init__(
         self,
         settings: Settings,
-        order: LocalRunOrder,
+        run_request: LocalRunRequest,
         *,
         follows_system: bool = True,
         seed: int | None = None,
@@ -40,14 +40,14 @@ class SharedFlow:
         self.clock = local.clock
         self._switcher = SharedSwitcher()
         self._runners: list[ProcessorRunner] = []
-        self.queue = LocalQueue(local, (), order, None if seed is None else DrawnOrder(seed))
+        self.queue = LocalQueue(local, (), run_request, None if seed is None else DrawnOrder(seed))
 
     def load(self, network: str) -> list[str]:
         """Load a network's code and run its `on_start` hooks; return which settings are ignored."""
         with self._switching():
-            order = LocalRunOrder(network=network, begin=())
+            run_request = LocalRunRequest(network=network, begin=())
             loaded = []
-            for runner in load_runners(self.control, order, self._switcher):
+            for runner in load_runners(self.control, run_request, self._switcher):
                 self._runners.append(runner)  # it must be stopped even if the next one fails
                 loaded.append(runner)
                 processor = runner.assignment.processor.name

@@ -30,7 +30,7 @@ from flowctl.model.calls.comparisons import MAX_VALUE
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.output_differences import RESULT, YIELDED, Outputs
 from flowctl.model.calls.values import JSON, Value
-from flowctl.model.local_run import LocalRunOrder
+from flowctl.model.local_run import LocalRunRequest
 from flowctl.portable.formats.references import KEY, full_size
 from flowctl.portable.tasks.steps import COMPOSITION
 from flowctl.services.values.payloads import self_contained
@@ -49,7 +49,7 @@ class SingleCalls(LocalQueue):
     def __init__(
         self,
         local: LocalControl,
-        order: LocalRunOrder,
+        run_request: LocalRunRequest,
         processor: str,
         variables: Mapping[str, str],
     ) -> None:
@@ -58,9 +58,11 @@ class SingleCalls(LocalQueue):
         control = local.control
         settings = control.settings.environment()
         variables = {**{name: settings[name] for name in _HOME}, **variables}
-        limit = max(order.seconds, _LEAST_LOAD_LIMIT)
-        self.runner = load_apart(control, order.network, processor, variables, limit)
-        super().__init__(local, [self.runner], LocalRunOrder(network=order.network, begin=()))
+        limit = max(run_request.seconds, _LEAST_LOAD_LIMIT)
+        self.runner = load_apart(control, run_request.network, processor, variables, limit)
+        super().__init__(
+            local, [self.runner], LocalRunRequest(network=run_request.network, begin=())
+        )
         self.sockets = {socket.name: socket for socket in self.runner.assignment.sockets}
         keys = str(control.settings.secret_keys)
         self.mask = Mask(executor_variables(self.runner.assignment, keys).secrets)

@@ -13,7 +13,7 @@ from flowctl.client.local_warnings import warn_once
 from flowctl.client.values import payload, value_of
 from flowctl.errors import CallFailed, InvalidInput, TimedOut
 from flowctl.model.calls.calls import Call
-from flowctl.model.local_run import Ending, LocalRunOrder, SocketInputs
+from flowctl.model.local_run import Ending, LocalRunRequest, SocketInputs
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.portable.tasks.app import App
 from flowctl.services.calls import calls
@@ -102,15 +102,17 @@ def read_one(
     return all_recipes[0]
 
 
-def _serve(control: Control, order: LocalRunOrder) -> Ending:
+def _serve(control: Control, run_request: LocalRunRequest) -> Ending:
     from agentd.local.shared_flow import SharedFlow
 
-    with closing(SharedFlow(control.settings, order)) as flow:
-        warn_once(flow.load(order.network))
-        deadline = control.clock.monotonic() + order.seconds
+    with closing(SharedFlow(control.settings, run_request)) as flow:
+        warn_once(flow.load(run_request.network))
+        deadline = control.clock.monotonic() + run_request.seconds
         flow.run()
-        if order.seconds and (control.clock.monotonic() >= deadline or flow.queue.ending().is_late):
-            raise TimedOut(f"the flow did not end within {order.seconds:g} s")
+        if run_request.seconds and (
+            control.clock.monotonic() >= deadline or flow.queue.ending().is_late
+        ):
+            raise TimedOut(f"the flow did not end within {run_request.seconds:g} s")
         return flow.queue.ending()
 
 

@@ -54,7 +54,7 @@ from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Outgoing, Payload, SendOptions
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
-from flowctl.model.local_run import LocalRunOrder
+from flowctl.model.local_run import LocalRunRequest
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, ProcessorSpec, Socket, Track
 from flowctl.model.states import CallStatus
 from flowctl.portable.converters.scalar_types import Converter
@@ -131,8 +131,8 @@ class LocalFlow:
         with ExitStack() as stack:
             settings = stack.enter_context(run_recipe.private_home())
             run_recipe.create_state(settings)
-            order = LocalRunOrder(network="", begin=())
-            self._flow = SharedFlow(settings, order, follows_system=False, seed=self._seed)
+            run_request = LocalRunRequest(network="", begin=())
+            self._flow = SharedFlow(settings, run_request, follows_system=False, seed=self._seed)
             self._control = self._flow.control
             self._clock = self._flow.clock
             self._queue = self._flow.queue

@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Struct
 
 from flowctl.base import decoding
-from flowctl.model.calls.comparisons import ComparisonOrder
+from flowctl.model.calls.comparisons import ComparisonRequest
 from flowctl.model.calls.messages import Outgoing, Payload
 from flowctl.model.summaries import CallRecords
 
@@ -22,7 +22,7 @@ class SocketInputs(Struct, frozen=True, kw_only=True):
     payloads: tuple[Payload, ...]
 
 
-class LocalRunOrder(Struct, frozen=True, kw_only=True):
+class LocalRunRequest(Struct, frozen=True, kw_only=True):
     """A flow to run: a recorded network, and its first messages."""
 
     network: str
@@ -37,7 +37,7 @@ class LocalRunOrder(Struct, frozen=True, kw_only=True):
     """Time limit after the code is loaded; the run then ends with what is recorded. 0 for none."""
     calls: int = 0
     """Maximum number of calls; 0 for any."""
-    comparison: ComparisonOrder | None = None
+    comparison: ComparisonRequest | None = None
     """Instead of a flow, run these calls alone; `seconds` is then the time for each socket."""
 
 
@@ -78,7 +78,7 @@ class Trial(Struct, frozen=True, kw_only=True):
         return self.ending.stopped if self.ending else ""
 
 
-def write(value: LocalRunOrder | Ending) -> bytes:
+def write(value: LocalRunRequest | Ending) -> bytes:
     """Return the text of an order or an ending."""
     return msgspec.json.encode(value)
 

@@ -15,7 +15,7 @@ from msgspec import json, structs
 
 from flowctl.model.addresses import SocketName
 from flowctl.model.calls.calls import Answer, Call, workerless_call
-from flowctl.model.calls.canvas import FAILURE, Canvas, Guard, moment_of, place_id, result_id
+from flowctl.model.calls.canvas import FAILURE, Canvas, Guard, moment_of, node_id, result_id
 from flowctl.model.calls.messages import Failure, Message, Outgoing
 from flowctl.model.calls.pointers import Path, Pointer, path_text
 from flowctl.model.calls.values import MAX_SENT, Value
@@ -37,7 +37,7 @@ from flowctl.planning.canvas import (
     pointer_of,
 )
 
-Place = tuple[CallId, Path]
+CanvasPosition = tuple[CallId, Path]
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +84,7 @@ class CanvasChanges:
     """The guards whose handlers start, each with its canvas."""
     finished: dict[RunId, list[CallId]] = field(default_factory=dict)
     """Patterns that have their results, by their runs."""
-    arrivals: dict[Place, list[Arrival]] = field(default_factory=lambda: defaultdict(list))
+    arrivals: dict[CanvasPosition, list[Arrival]] = field(default_factory=lambda: defaultdict(list))
     ended: list[tuple[Canvas, Value, CallId]] = field(default_factory=list)
     """Canvases with their results, and the owners of these."""
     broken: list[tuple[CallId, Path, CallId, Failure]] = field(default_factory=list)
@@ -159,7 +159,7 @@ class CanvasChanges:
         self.opened[call.id] = call
 
     def _close(self, canvas: Canvas, move: Close) -> None:
-        call_id = place_id(canvas.id, move.path)
+        call_id = node_id(canvas.id, move.path)
         if (call := self.opened.get(call_id)) is None:
             self.finished.setdefault(RunId(canvas.run_id), []).append(call_id)
         else:
@@ -217,7 +217,7 @@ def _step_message(canvas: Canvas, move: Send, now: datetime) -> Outgoing:
     if pointer.is_handler:  # its failure is a dead letter, even if an outer part continues
         pointer = structs.replace(pointer, keep=False, is_caught=False)
     message = canvas.message(move.path[:-1]).child(
-        place_id(canvas.id, move.path),
+        node_id(canvas.id, move.path),
         move.value,
         hops=canvas.hops,
         canvas=pointer.text(),
@@ -237,9 +237,9 @@ def _step_message(canvas: Canvas, move: Send, now: datetime) -> Outgoing:
 def _pattern(canvas: Canvas, move: Open, now: datetime) -> Call:
     pointer = pointer_of(canvas, move.path)
     call = workerless_call(
-        place_id(canvas.id, move.path),
+        node_id(canvas.id, move.path),
         run_id=RunId(canvas.run_id),
-        parent=place_id(canvas.id, move.path[:-1]),
+        parent=node_id(canvas.id, move.path[:-1]),
         network=canvas.network,
         socket=SocketName(move.name),
         started_at=now,

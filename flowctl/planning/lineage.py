@@ -12,12 +12,12 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from flowctl.model.addresses import has_short_name, has_socket
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import COMPLETE, place_id
+from flowctl.model.calls.canvas import COMPLETE, node_id
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.states import CallStatus
 from flowctl.portable.tasks.derived_ids import is_keyed_id
 
-_Place = tuple[str, str, str]
+_SocketInRun = tuple[str, str, str]
 """Run, network and socket."""
 
 
@@ -32,15 +32,15 @@ class Lineage:
         self._links = links
         self._parents = {call.id: self._parent_of(call) for call in calls}
         self._children: dict[str, list[Call]] = defaultdict(list)
-        self._at_socket: dict[_Place, list[Call]] = defaultdict(list)
+        self._at_socket: dict[_SocketInRun, list[Call]] = defaultdict(list)
         for call in self.calls.values():
             self._children[self._parents[call.id]].append(call)
-            self._at_socket[_place(call)].append(call)
+            self._at_socket[_socket_in_run(call)].append(call)
 
     def _parent_of(self, call: Call) -> str:
         """Return the parent of a call; a round of a loop follows from the round before it."""
         if _is_step(call) and (pointer := read_pointer(call.canvas)):
-            pattern = place_id(pointer.canvas, pointer.path[:-1])
+            pattern = node_id(pointer.canvas, pointer.path[:-1])
             return pattern if pattern in self.calls else call.parent
         return call.parent
 
@@ -68,9 +68,11 @@ class Lineage:
         yield from self._children.get(call.id, ())
         if taker := self.calls.get(self._links.get(call.id, "")):
             yield taker
-        elif call.status is CallStatus.JOINED and _place(call) not in passed:
-            passed.add(_place(call))
-            yield from (other for other in self._at_socket[_place(call)] if other.started_at)
+        elif call.status is CallStatus.JOINED and _socket_in_run(call) not in passed:
+            passed.add(_socket_in_run(call))
+            yield from (
+                other for other in self._at_socket[_socket_in_run(call)] if other.started_at
+            )
         step = call
         while (pattern := self.pattern_of(step)) and pattern.id not in passed:
             passed.add(pattern.id)
@@ -111,7 +113,7 @@ def _is_step(call: Call) -> bool:
     )
 
 
-def _place(call: Call) -> _Place:
+def _socket_in_run(call: Call) -> _SocketInRun:
     return call.run_id, call.network, call.socket
 
 

@@ -4,10 +4,9 @@ Processors get their desired concurrency as far as there are free slots, memory 
 first, with as few changes as possible. Nothing is assigned twice: what retired deployments use is
 free only in a later snapshot, when their workers have ended.
 
-A *claim* is an existing deployment that is not retired, and a *free* claim is one that no user has
-pinned. To *retire* a deployment is to remove it after its running calls. `_Draft` holds the planned
-concurrency of each claim; `leave`, `shrink`, `evict` and `grow` change it in this order, and
-`steps` returns the differences.
+A retired deployment is removed after its running calls. `_Draft` holds the planned concurrency of
+each other deployment; `leave`, `shrink`, `evict` and `grow` change it in this order, and `steps`
+returns the differences.
 """
 
 from __future__ import annotations
@@ -72,9 +71,7 @@ def plan(fleet: Fleet, extension: CallStrategy = without_extensions) -> Placemen
         draft.shrink(processor)
     draft.evict(deployed)
     unplaced = [draft.grow(processor) for processor in processors]
-    return PlacementPlan(
-        steps=draft.steps(), unplaced=tuple(lack for lack in unplaced if lack is not None)
-    )
+    return PlacementPlan(steps=draft.steps(), unplaced=tuple(filter(None, unplaced)))
 
 
 class _Draft:
@@ -88,11 +85,13 @@ class _Draft:
             for processor in fleet.processors
             if processor.spec.resources
         }
-        self._sharing = {
+        self._calls_per_executor = {
             (processor.network, processor.name): processor.spec.calls_per_executor
             for processor in fleet.processors
         }
-        self._capacity = FreeCapacity(fleet.agents, fleet.deployments, self._needs, self._sharing)
+        self._capacity = FreeCapacity(
+            fleet.agents, fleet.deployments, self._needs, self._calls_per_executor
+        )
         self._busy = {(w.network, w.deployment): w.busy for w in fleet.workers if w.busy}
         self._ready = {(w.network, w.deployment): w.executors for w in fleet.workers}
         self._exceeded: dict[str, Amounts] = {}
@@ -100,59 +99,68 @@ class _Draft:
         self._names = {(deployment.network, deployment.name) for deployment in fleet.deployments}
         self._unused_names: dict[Key, Iterator[str]] = {}
         self._creates: list[Create] = []
-        self._target: dict[Key, int] = {}
-        """The planned concurrency of each claim; 0 retires it."""
-        self._claims: dict[Key, list[Deployment]] = defaultdict(list)
-        self._ending: dict[Key, int] = defaultdict(int)
+        self._concurrency: dict[Key, int] = {}
+        """The planned concurrency of each deployment; 0 retires it."""
+        self._deployments: dict[Key, list[Deployment]] = defaultdict(list)
+        self._retiring_calls: dict[Key, int] = defaultdict(int)
         """The calls of each processor that its retired deployments still run."""
-        for claim in sorted(fleet.deployments, key=_claim_key):
-            if claim.requested_status is not Desired.REMOVED:
-                self._claims[claim.network, claim.processor].append(claim)
-                self._target[_claim_key(claim)] = claim.concurrency
-            elif not is_gone(self._capacity.agents.get(claim.agent)):
-                self._ending[claim.network, claim.processor] += self._busy.get(_claim_key(claim), 0)
+        for deployment in sorted(fleet.deployments, key=_key_of):
+            if deployment.requested_status is not Desired.REMOVED:
+                self._deployments[deployment.network, deployment.processor].append(deployment)
+                self._concurrency[_key_of(deployment)] = deployment.concurrency
+            elif not is_gone(self._capacity.agents.get(deployment.agent)):
+                running = self._busy.get(_key_of(deployment), 0)
+                self._retiring_calls[deployment.network, deployment.processor] += running
 
     def is_deployed(self, processor: Processor) -> bool:
         """Return whether a processor has deployments."""
-        return (processor.network, processor.name) in self._claims
+        return (processor.network, processor.name) in self._deployments
 
     def leave(self, processor: Processor) -> None:
         """Retire deployments that may not stay on their agent."""
-        silent = target_concurrency(processor) == 0
-        for claim in self._free_claims(processor):
-            agent = self._capacity.agents.get(claim.agent)
-            if silent or not _may_stay(agent, processor):
-                self._target[_claim_key(claim)] = 0
+        needs_none = target_concurrency(processor) == 0
+        for deployment in self._unpinned(processor):
+            agent = self._capacity.agents.get(deployment.agent)
+            if needs_none or not _may_stay(agent, processor):
+                self._concurrency[_key_of(deployment)] = 0
 
     def shrink(self, processor: Processor) -> None:
         """Remove surplus concurrency of a processor."""
-        overage = self._deployed_concurrency(processor) - target_concurrency(processor)
-        if overage > 0:
-            overage -= self._cut_unready(processor, overage)
-        if overage <= 0:
+        surplus = self._deployed_concurrency(processor) - target_concurrency(processor)
+        if surplus > 0:
+            surplus -= self._cut_unready(processor, surplus)
+        if surplus <= 0:
             return
-        claims = [claim for claim in self._free_claims(processor) if self._planned(claim)]
+        deployments = [
+            deployment for deployment in self._unpinned(processor) if self._planned(deployment)
+        ]
         packs = self._strategy(processor) == "efficient"
-        claims.sort(key=lambda claim: self._worth(claim, packs=packs))
-        busy = {claim.name: self._busy.get(_claim_key(claim), 0) for claim in claims}
-        changed = shrink([(claim.name, self._planned(claim)) for claim in claims], overage, busy)
-        for claim in claims:
-            if claim.name in changed:
-                self._cut(claim, self._planned(claim) - changed[claim.name])
+        deployments.sort(key=lambda deployment: self._removal_rank(deployment, packs=packs))
+        busy = {
+            deployment.name: self._busy.get(_key_of(deployment), 0) for deployment in deployments
+        }
+        changed = shrink(
+            [(deployment.name, self._planned(deployment)) for deployment in deployments],
+            surplus,
+            busy,
+        )
+        for deployment in deployments:
+            if deployment.name in changed:
+                self._cut(deployment, self._planned(deployment) - changed[deployment.name])
 
-    def _cut_unready(self, processor: Processor, overage: int) -> int:
+    def _cut_unready(self, processor: Processor, surplus: int) -> int:
         """Remove executors that are being added to a running worker; return their concurrency."""
-        left = overage
-        for claim in self._free_claims(processor):
-            if ready := self._ready.get(_claim_key(claim)):
+        left = surplus
+        for deployment in self._unpinned(processor):
+            if ready := self._ready.get(_key_of(deployment)):
                 serving = max(
-                    ready_concurrency(ready, processor.spec, claim.concurrency),
-                    self._busy.get(_claim_key(claim), 0),
+                    ready_concurrency(ready, processor.spec, deployment.concurrency),
+                    self._busy.get(_key_of(deployment), 0),
                 )
-                if (unready := min(left, self._planned(claim) - serving)) > 0:
-                    self._cut(claim, unready)
+                if (unready := min(left, self._planned(deployment) - serving)) > 0:
+                    self._cut(deployment, unready)
                     left -= unready
-        return overage - left
+        return surplus - left
 
     def evict(self, processors: Sequence[Processor]) -> None:
         """Retire deployments on agents that now offer less than is used.
@@ -161,27 +169,30 @@ class _Draft:
         """
         agents = self._capacity.agents
         left = {name: Amounts.from_agent(agent) for name, agent in agents.items()}
-        for claims in self._claims.values():
-            for claim in claims:
-                if claim.agent in left:
-                    left[claim.agent].take(
-                        self._needs_of(claim), self._slots(claim, self._planned(claim))
+        for deployments in self._deployments.values():
+            for deployment in deployments:
+                if deployment.agent in left:
+                    left[deployment.agent].take(
+                        self._needs_of(deployment),
+                        self._slots(deployment, self._planned(deployment)),
                     )
-        over = {name: amounts for name, amounts in left.items() if amounts.is_exceeded()}
-        if not over:
+        exceeded = {name: amounts for name, amounts in left.items() if amounts.is_exceeded()}
+        if not exceeded:
             return
         for keeps_busy, processor in product((True, False), reversed(processors)):
-            for claim in self._free_claims(processor):
-                kept = self._busy.get(_claim_key(claim), 0) if keeps_busy else 0
-                if claim.agent in over and self._planned(claim) > kept:
+            for deployment in self._unpinned(processor):
+                kept = self._busy.get(_key_of(deployment), 0) if keeps_busy else 0
+                if deployment.agent in exceeded and self._planned(deployment) > kept:
                     spec = processor.spec
-                    used = self._slots(claim, self._planned(claim))
-                    excess = over[claim.agent].excess(spec.resources)
-                    slots = min(excess, used - self._slots(claim, kept))
-                    over[claim.agent].take(spec.resources, -slots)
+                    used = self._slots(deployment, self._planned(deployment))
+                    excess = exceeded[deployment.agent].excess(spec.resources)
+                    slots = min(excess, used - self._slots(deployment, kept))
+                    exceeded[deployment.agent].take(spec.resources, -slots)
                     fitting = (used - slots) * spec.calls_per_executor
-                    self._cut(claim, max(0, self._planned(claim) - fitting))
-        self._exceeded = {name: amounts for name, amounts in over.items() if amounts.is_exceeded()}
+                    self._cut(deployment, max(0, self._planned(deployment) - fitting))
+        self._exceeded = {
+            name: amounts for name, amounts in exceeded.items() if amounts.is_exceeded()
+        }
 
     def grow(self, processor: Processor) -> Unplaced | None:
         """Place missing concurrency of a processor, or record why that is impossible."""
@@ -189,21 +200,27 @@ class _Draft:
         spec = processor.spec
         deployed = 0
         # Calls of retired deployments count until they end, or too many would run at once.
-        missing = target_concurrency(processor) - self._ending.get(key, 0)
-        if key in self._claims:
+        missing = target_concurrency(processor) - self._retiring_calls.get(key, 0)
+        if key in self._deployments:
             deployed = self._deployed_concurrency(processor)
             missing = self._fill_executors(processor, missing - deployed)
-        lack = spec.executors_for(missing)
+        missing_executors = spec.executors_for(missing)
         reason = ""
-        placed = self._place(processor, lack) if missing > 0 else {}
+        placed = self._place(processor, missing_executors) if missing > 0 else {}
         if placed:
             missing -= self._add(processor, placed, missing)
         if missing <= 0 and not (reason := self._why_exceeded(processor)):
             return None
         if missing > 0 and placed is not None:
-            placed_executors = lack - spec.executors_for(missing)
-            reason = self._why_declined(processor, lack - placed_executors) or why_unplaced(
-                self._capacity, spec, lack=lack, free=placed_executors, more=deployed > 0
+            placed_executors = missing_executors - spec.executors_for(missing)
+            reason = self._why_declined(
+                processor, missing_executors - placed_executors
+            ) or why_unplaced(
+                self._capacity,
+                spec,
+                lack=missing_executors,
+                free=placed_executors,
+                more=deployed > 0,
             )
         return Unplaced(
             network=processor.network,
@@ -220,8 +237,8 @@ class _Draft:
             hosts = self._capacity.best_hosts(spec, executors, packs=name == "efficient")
         elif self._capacity.has_room(spec):
             present: dict[str, int] = defaultdict(int)
-            for claim in self._claims[processor.network, processor.name]:
-                present[claim.agent] += self._slots(claim, self._planned(claim))
+            for deployment in self._deployments[processor.network, processor.name]:
+                present[deployment.agent] += self._slots(deployment, self._planned(deployment))
             hosts = self._capacity.hosts(spec, present)
         else:
             return {}
@@ -243,10 +260,10 @@ class _Draft:
         """Add concurrency to executors with room for more calls; return what is still missing."""
         if missing <= 0:
             return missing
-        for claim in self._free_claims(processor):
-            room = min(missing, -self._planned(claim) % processor.spec.calls_per_executor)
-            if room and takes_new(self._capacity.agents[claim.agent]):
-                self._target[_claim_key(claim)] += room
+        for deployment in self._unpinned(processor):
+            room = min(missing, -self._planned(deployment) % processor.spec.calls_per_executor)
+            if room and takes_new(self._capacity.agents[deployment.agent]):
+                self._concurrency[_key_of(deployment)] += room
                 missing -= room
         return missing
 
@@ -254,24 +271,29 @@ class _Draft:
         """Return why the pinned deployments of a processor need more than their agent offers."""
         if not processor.spec.resources:
             return ""
-        for claim in self._claims[processor.network, processor.name]:
-            if claim.agent in self._exceeded and self._planned(claim):
-                agent = self._capacity.agents[claim.agent]
-                return why_exceeded(agent, self._exceeded[claim.agent], processor.spec.resources)
+        for deployment in self._deployments[processor.network, processor.name]:
+            if deployment.agent in self._exceeded and self._planned(deployment):
+                agent = self._capacity.agents[deployment.agent]
+                return why_exceeded(
+                    agent, self._exceeded[deployment.agent], processor.spec.resources
+                )
         return ""
 
     def steps(self) -> tuple[PlacementStep, ...]:
         """Return the differences: first steps that free slots, then those that need them."""
         retires: list[PlacementStep] = []
         resizes: list[tuple[int, Resize]] = []
-        for claims in self._claims.values():
-            for claim in claims:
-                slots = self._planned(claim)
-                if slots == 0 and claim.concurrency:
-                    retires.append(Retire(**place_of(claim)))
-                elif slots != claim.concurrency:
+        for deployments in self._deployments.values():
+            for deployment in deployments:
+                slots = self._planned(deployment)
+                if slots == 0 and deployment.concurrency:
+                    retires.append(Retire(**step_fields(deployment)))
+                elif slots != deployment.concurrency:
                     resizes.append(
-                        (slots - claim.concurrency, Resize(**place_of(claim), concurrency=slots))
+                        (
+                            slots - deployment.concurrency,
+                            Resize(**step_fields(deployment), concurrency=slots),
+                        )
                     )
         resizes.sort(key=lambda resize: (resize[0] > 0, resize[1].network, resize[1].deployment))
         return (*sorted(retires, key=_step_key), *(step for _, step in resizes), *self._creates)
@@ -282,7 +304,9 @@ class _Draft:
         The last agent gets the remainder.
         """
         present = {
-            claim.agent: claim for claim in self._free_claims(processor) if self._planned(claim)
+            deployment.agent: deployment
+            for deployment in self._unpinned(processor)
+            if self._planned(deployment)
         }
         calls = processor.spec.calls_per_executor
         last = [*placed][-1]
@@ -293,7 +317,7 @@ class _Draft:
             if agent == last:
                 concurrency -= unused
             if agent in present:
-                self._target[_claim_key(present[agent])] += concurrency
+                self._concurrency[_key_of(present[agent])] += concurrency
             else:
                 self._create(processor, agent, concurrency)
         return offered - unused
@@ -315,43 +339,51 @@ class _Draft:
             self._unused_names[key] = unused_names(processor, self._names)
         return next(self._unused_names[key])
 
-    def _cut(self, claim: Deployment, concurrency: int) -> None:
-        before = self._planned(claim)
-        self._target[_claim_key(claim)] = before - concurrency
+    def _cut(self, deployment: Deployment, concurrency: int) -> None:
+        before = self._planned(deployment)
+        self._concurrency[_key_of(deployment)] = before - concurrency
         # A retired deployment keeps everything, also what was given back when it was only reduced.
-        freed = self._slots(claim, before) - self._slots(
-            claim, self._planned(claim) or claim.concurrency
+        freed = self._slots(deployment, before) - self._slots(
+            deployment, self._planned(deployment) or deployment.concurrency
         )
-        self._capacity.give_back(claim.agent, freed, self._needs_of(claim))
+        self._capacity.give_back(deployment.agent, freed, self._needs_of(deployment))
 
-    def _free_claims(self, processor: Processor) -> Iterable[Deployment]:
+    def _unpinned(self, processor: Processor) -> Iterable[Deployment]:
         """Return the deployments of a processor that are not pinned."""
-        claims = self._claims.get((processor.network, processor.name))
-        return [claim for claim in claims if not claim.pinned] if claims else ()
+        deployments = self._deployments.get((processor.network, processor.name))
+        return (
+            [deployment for deployment in deployments if not deployment.pinned]
+            if deployments
+            else ()
+        )
 
     def _deployed_concurrency(self, processor: Processor) -> int:
-        claims = self._claims[processor.network, processor.name]
-        return sum(self._planned(claim) for claim in claims)
+        deployments = self._deployments[processor.network, processor.name]
+        return sum(self._planned(deployment) for deployment in deployments)
 
-    def _planned(self, claim: Deployment) -> int:
+    def _planned(self, deployment: Deployment) -> int:
         """Return the planned concurrency of a deployment."""
-        return self._target[_claim_key(claim)]
+        return self._concurrency[_key_of(deployment)]
 
-    def _slots(self, claim: Deployment, concurrency: int) -> int:
-        return executors_for(concurrency, self._sharing.get((claim.network, claim.processor), 1))
+    def _slots(self, deployment: Deployment, concurrency: int) -> int:
+        return executors_for(
+            concurrency, self._calls_per_executor.get((deployment.network, deployment.processor), 1)
+        )
 
-    def _needs_of(self, claim: Deployment) -> Reservation:
-        return self._needs.get((claim.network, claim.processor), NOTHING)
+    def _needs_of(self, deployment: Deployment) -> Reservation:
+        return self._needs.get((deployment.network, deployment.processor), NOTHING)
 
     def _strategy(self, processor: Processor) -> str:
         return self._strategies.get(processor.network, "balanced")
 
-    def _worth(self, claim: Deployment, *, packs: bool) -> tuple[bool, bool, float, str]:
+    def _removal_rank(
+        self, deployment: Deployment, *, packs: bool
+    ) -> tuple[bool, bool, float, str]:
         """Return the sort key of a deployment for scale-in: the least is removed first."""
-        agent = self._capacity.agents[claim.agent]
-        share = self._capacity.share(claim.agent)
-        well = agent.status is not AgentStatus.SUSPECT and not agent.resources.health_problem
-        return well, claim.status in SERVING, -share if packs else share, claim.name
+        agent = self._capacity.agents[deployment.agent]
+        share = self._capacity.share(deployment.agent)
+        is_healthy = agent.status is not AgentStatus.SUSPECT and not agent.resources.health_problem
+        return is_healthy, deployment.status in SERVING, -share if packs else share, deployment.name
 
 
 def unused_names(processor: Processor, taken: Set[Key]) -> Iterator[str]:
@@ -370,26 +402,26 @@ def _age(processor: Processor) -> tuple[object, ...]:
     return processor.created_at, processor.network, processor.name
 
 
-def _claim_key(claim: Deployment) -> Key:
-    return claim.network, claim.name
+def _key_of(deployment: Deployment) -> Key:
+    return deployment.network, deployment.name
 
 
 def _step_key(step: PlacementStep) -> Key:
     return step.network, step.deployment
 
 
-def place_of(claim: Deployment) -> dict[str, str]:
+def step_fields(deployment: Deployment) -> dict[str, str]:
     """Return the fields that all steps for a deployment have."""
     return {
-        "network": claim.network,
-        "processor": claim.processor,
-        "agent": claim.agent,
-        "deployment": claim.name,
+        "network": deployment.network,
+        "processor": deployment.processor,
+        "agent": deployment.agent,
+        "deployment": deployment.name,
     }
 
 
 def shrink(
-    claims: Sequence[tuple[str, int]], overage: int, busy: Mapping[str, int] = {}
+    deployments: Sequence[tuple[str, int]], surplus: int, busy: Mapping[str, int] = {}
 ) -> dict[str, int]:
     """Return the new concurrency of each changed deployment; 0 removes it.
 
@@ -397,25 +429,27 @@ def shrink(
     deployment. The surplus is taken from deployments without calls, then from the idle executors of
     the others, and only then from busy executors.
     """
-    left = dict(claims)
-    unused = {name: slots for name, slots in claims if not busy.get(name)}
-    idle = {name: slots - busy[name] for name, slots in claims if 0 < busy.get(name, 0) < slots}
+    left = dict(deployments)
+    unused = {name: slots for name, slots in deployments if not busy.get(name)}
+    idle = {
+        name: slots - busy[name] for name, slots in deployments if 0 < busy.get(name, 0) < slots
+    }
     for offered in (unused, idle, left):
         available = {name: slots for name, slots in offered.items() if slots}
-        while overage > 0 and available:
-            name = _choose(available, overage)
-            taken = min(available.pop(name), overage)
+        while surplus > 0 and available:
+            name = _choose(available, surplus)
+            taken = min(available.pop(name), surplus)
             left[name] -= taken
-            overage -= taken
-    return {name: left[name] for name, slots in claims if left[name] != slots}
+            surplus -= taken
+    return {name: left[name] for name, slots in deployments if left[name] != slots}
 
 
-def _choose(available: dict[str, int], overage: int) -> str:
+def _choose(available: dict[str, int], surplus: int) -> str:
     """Return the first deployment with exactly the surplus, else with more, else the largest."""
     for name, slots in available.items():
-        if slots == overage:
+        if slots == surplus:
             return name
     for name, slots in available.items():
-        if slots > overage:
+        if slots > surplus:
             return name
     return max(available, key=lambda name: available[name])

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from flowctl.model.addresses import has_socket
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import place_id
+from flowctl.model.calls.canvas import node_id
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.returned_patterns import is_sent_beside
 from flowctl.model.states import CallStatus
@@ -122,7 +122,7 @@ def _pattern_of(call: Call, by_id: Mapping[str, Call]) -> str:
         return ""
     # All rounds of a loop have the first one as their parent.
     if parent.socket == call.socket and (pointer := read_pointer(call.canvas)):
-        pattern = place_id(pointer.canvas, pointer.path[:-1])
+        pattern = node_id(pointer.canvas, pointer.path[:-1])
         return pattern if pattern in by_id else parent.id
     return parent.id
 

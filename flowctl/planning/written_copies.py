@@ -20,8 +20,8 @@ def of_agent(agent: str, copies: Sequence[WrittenCopy]) -> Iterator[Finding]:
     """Yield one finding for each network; `copies` are ordered by last write, the latest first."""
     for network in dict.fromkeys(copy.network for copy in copies):
         latest, *earlier = (copy for copy in copies if copy.network == network)
-        place = f"{agent}:{latest.folder}"
-        text = f"tasks of {network} wrote {_files(latest)} into a copy of their code: {place}"
+        location = f"{agent}:{latest.folder}"
+        text = f"tasks of {network} wrote {_files(latest)} into a copy of their code: {location}"
         if earlier:
             others = ", ".join(copy.folder.rpartition("/")[2] for copy in earlier)
             text += f", and into {plural(len(earlier), 'earlier version')} beside it: {others}"

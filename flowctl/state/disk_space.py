@@ -101,17 +101,18 @@ class DiskSpace(Repository):
         page = self._pragma("page_size")
         unused = self._pragma("freelist_count")
         used = page * (self._pragma("page_count") - unused)
-        place = self.database.driver.place
+        location = self.database.driver.place
         cause = (
-            f"{size(page * unused)} of {place} are unused; it shrinks only if it is rewritten once"
+            f"{size(page * unused)} of {location} are unused; "
+            "it shrinks only if it is rewritten once"
         )
         if Schema(self.database).is_shared():
             remedy = (
-                f"it has tables of other applications; if they allow it: sqlite3 {place} VACUUM"
+                f"it has tables of other applications; if they allow it: sqlite3 {location} VACUUM"
             )
             raise Refused(cause, remedy=remedy)
         # SQLite writes a copy, and then the same again into the write-ahead log.
-        if shutil.disk_usage(Path(place).parent).free < 2 * used:
+        if shutil.disk_usage(Path(location).parent).free < 2 * used:
             raise Refused(
                 cause, remedy=f"free {size(2 * used)} of disk space, and repeat `flowctl gc`"
             )

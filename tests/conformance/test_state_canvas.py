@@ -13,7 +13,7 @@ import pytest
 from msgspec import structs
 
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.model.calls.canvas import Node, place_id
+from flowctl.model.calls.canvas import Node, node_id
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.runs import RunState
 from flowctl.model.calls.values import MAX_SENT, Value
@@ -94,7 +94,7 @@ def test_the_tree_of_calls_is_the_tree_of_patterns(store: Store) -> None:
         store, launch_commit(pipeline(step("a.mark"), parallel(step("a.mark"), step("b.mark"))), 5)
     )
     calls = {call.id: call for call in store.traffic.calls.run("run")}
-    inner = calls[place_id(CallId("root"), (1,))]
+    inner = calls[node_id(CallId("root"), (1,))]
     assert (inner.socket, inner.parent, inner.outputs) == ("parallel", "root", 2)
     below = sorted(call.socket for call in calls.values() if call.parent == inner.id)
     assert below == ["a.mark", "b.mark"]
@@ -224,7 +224,7 @@ def test_patterns_around_a_failure_stop_waiting_until_it_is_retried(
 
     def statuses() -> list[CallStatus]:
         places = ((0,), (0, 1), (1,))
-        return [store.traffic.calls.get(place_id(CallId("root"), place)).status for place in places]
+        return [store.traffic.calls.get(node_id(CallId("root"), place)).status for place in places]
 
     gone, waits, done = CallStatus.CANCELLED, CallStatus.WAITING, CallStatus.FINISHED
     conclude(store, failure_commit(one))

@@ -37,28 +37,28 @@ class Host:
 
     def __init__(self, control: Control) -> None:
         self.control = control
-        self.order: HostConfig | None = None
+        self.config: HostConfig | None = None
         self.refuses_accounts = False
         self.has_services = True
         self.lines: list[str] = []
 
     def try_out(self, *arguments: Any) -> None:
-        order = arguments[-1]
-        if order.accounts and self.refuses_accounts:
+        config = arguments[-1]
+        if config.accounts and self.refuses_accounts:
             raise Refused("no pg_hba.conf entry")
-        self.order = order
+        self.config = config
 
     def install(self, *, scheduler: bool = True) -> HostConfig:
         settings = self.control.settings
         answer = msgspec.json.encode(
-            InstalledDaemons(order=self.order, has_services=self.has_services)
+            InstalledDaemons(config=self.config, has_services=self.has_services)
         )
         shell = SimpleNamespace(run=lambda _words: answer.decode(), report=self.lines.append)
-        order = HostConfig(state=settings.state, broker=settings.broker, scheduler=scheduler)
+        config = HostConfig(state=settings.state, broker=settings.broker, scheduler=scheduler)
         address = HostAddress(address="h1")
-        account_change.try_out(self.control, cast("Any", shell), address, FACTS, "r", order)
-        assert self.order
-        return self.order
+        account_change.try_out(self.control, cast("Any", shell), address, FACTS, "r", config)
+        assert self.config
+        return self.config
 
     def accounts(self) -> dict[str, str]:
         return host_accounts.existing(self.control, FACTS.hostname)
@@ -127,13 +127,13 @@ def test_without_services_the_urls_of_the_owner_go_with_the_first_developer(host
     assert host.install().state == control.settings.state
     accounts.add(control, accounts.new(control, "dora", Role.DEVELOPER), management)
     try:
-        order = host.install()
-        assert host.install() == order
+        config = host.install()
+        assert host.install() == config
         host.has_services = True
         assert host.install().state == control.settings.state
     finally:
         accounts.delete(control, "dora", management)
-    assert {passwords.user_of(url) for url in order.all_urls} == set(host.accounts().values())
+    assert {passwords.user_of(url) for url in config.all_urls} == set(host.accounts().values())
 
 
 def test_only_schedulers_are_allowed_to_monitor(host: Host) -> None:
@@ -158,7 +158,7 @@ def test_an_account_has_the_name_of_the_context_that_projects_use(host: Host) ->
 
 def test_only_a_host_that_never_had_accounts_gets_the_urls_of_the_owner(host: Host) -> None:
     host.install()
-    host.order = None  # the command was interrupted before the host got its accounts
+    host.config = None  # the command was interrupted before the host got its accounts
     host.refuses_accounts = True
     assert host.install().accounts == host.accounts() == {}
     assert host.lines[0].endswith("the owner of the tables: no pg_hba.conf entry")

@@ -170,7 +170,7 @@ class _InterruptedRuntime(local.LocalRuntime):
     def restart_workers(self) -> None:
         shared, former = self._shared, self._shared.queue
         own = LocalControl(self.control, former._broker, shared.clock)
-        shared.queue = SteppedQueue(own, (), former._order, self._delivery)
+        shared.queue = SteppedQueue(own, (), former._run_request, self._delivery)
         shared.queue.after_step = former.after_step
         shared.queue.is_paused = former.is_paused
         for network in self.control.store.flows.networks():

@@ -22,7 +22,7 @@ from flowctl.base.config.settings import Settings
 from flowctl.errors import InvalidInput, RecipeError, Refused
 from flowctl.model.addresses import DEAD, QueueName
 from flowctl.model.calls.messages import Message
-from flowctl.model.local_run import LocalRunOrder
+from flowctl.model.local_run import LocalRunRequest
 from flowctl.services.control import Control
 from flowctl.services.local import run_recipe
 from flowctl.services.waits import waits
@@ -147,9 +147,9 @@ def count_rows(
 def _local_runtime(seed: int, kind: type[LocalRuntime] | None = None) -> Iterator[LocalRuntime]:
     with ExitStack() as stack:
         settings, layout = stack.enter_context(private_home())
-        order = LocalRunOrder(network="", begin=(), calls=_MOST_CALLS)
+        run_request = LocalRunRequest(network="", begin=(), calls=_MOST_CALLS)
         with patch.object(shared_flow, "LocalQueue", SteppedQueue):
-            shared = SharedFlow(settings, order, follows_system=False, seed=seed)
+            shared = SharedFlow(settings, run_request, follows_system=False, seed=seed)
         stack.callback(shared.close)
         runtime = (kind or LocalRuntime)(shared, layout)
         surroundings = functions.Surroundings(runtime.now, runtime.work, runtime.stall)

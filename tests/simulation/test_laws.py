@@ -133,7 +133,7 @@ def test_a_removed_socket_that_find_ignores_is_noticed(monkeypatch):
         return "" if reason in ("its socket was removed", "its task was removed") else reason
 
     monkeypatch.setattr(found_runs, "obstacle_of", ignore_socket)
-    assert "find reports RunPlace" in failed_assertions(14)
+    assert "find reports RunLocation" in failed_assertions(14)
 
 
 def test_tags_that_expire_before_the_first_record_are_noticed(monkeypatch):

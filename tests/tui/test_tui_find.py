@@ -3,7 +3,7 @@
 import pytest
 
 from flowctl.model.calls.runs import RunStatus
-from flowctl.model.calls.tags import FoundRun, RunPlace, Tag
+from flowctl.model.calls.tags import FoundRun, RunLocation, Tag
 from flowctl.output.render.basics.listing import board, fit, widths
 from flowctl.output.render.calls.found_runs import found_runs
 from tests import stores
@@ -32,7 +32,9 @@ def test_a_run_is_found_and_opened(home: Home) -> None:
 
 
 def test_where_stays_at_80_columns() -> None:
-    place = RunPlace(RunStatus.APPROVAL, "ingest", "approvals.review", "c", "waits for a decision")
+    place = RunLocation(
+        RunStatus.APPROVAL, "ingest", "approvals.review", "c", "waits for a decision"
+    )
     run = FoundRun(
         id="a" * 32, network="ingest", socket="tasks.ingest", began_at=stores.NOON, calls=531,
         status=place.status, places=(place,), tags=(Tag("batch", "b2"), Tag("tenant", "globex")),

@@ -29,7 +29,7 @@ from flowctl.broker.base import Delivery
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.dropped_sends import DroppedSends
 from flowctl.model.calls.field_paths import Scalar, StoredField, with_fields
-from flowctl.model.calls.held_calls import Place
+from flowctl.model.calls.held_calls import LimitPlace
 from flowctl.model.calls.inputs import ARGUMENTS, as_json
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
 from flowctl.model.calls.pointers import read_pointer
@@ -150,7 +150,7 @@ class ActiveCall(Struct):
     """The start of this attempt is on record, by this worker or by one that died."""
     outbox_entry: Outgoing | None = None
     """For an eager step, its message, which stays in the outbox instead of being published."""
-    place: Place | None = None
+    place: LimitPlace | None = None
     """For a held call that this worker has taken, its row; it has no delivery."""
     has_expired: bool = False
     """It expired while it was held."""

@@ -60,7 +60,7 @@ from flowctl.errors import FlowError, Unavailable
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.calls import Answer, Call, Event
 from flowctl.model.calls.commits import Claim, Committed
-from flowctl.model.calls.held_calls import HeldCall, HoldReason, Place
+from flowctl.model.calls.held_calls import HeldCall, HoldReason, LimitPlace
 from flowctl.model.calls.inputs import StoredInput
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Message, Outgoing
@@ -239,7 +239,7 @@ class Committer:
         if steps := [step.as_repeat() for step in _outbox_entries(items)]:
             self._outputs.publish([OutputBatch([], steps)])
 
-    def give_back(self, places: Sequence[Place]) -> None:
+    def give_back(self, places: Sequence[LimitPlace]) -> None:
         """Let any worker take these held calls again, which were not started."""
         self._queue.add(self._held.give_back, places)
 

@@ -22,7 +22,7 @@ from agentd.worker.commit.duplicates import LEASE
 from agentd.worker.intake.partition_demand import Demand, held_lengths, intake_queues
 from flowctl.base.failpoints import reach
 from flowctl.model.addresses import QueueName, socket_of, whole_queue
-from flowctl.model.calls.held_calls import HeldCall, Place, Room, TakenCall
+from flowctl.model.calls.held_calls import HeldCall, LimitPlace, Room, TakenCall
 from flowctl.model.calls.messages import LOW, Message, rank_of
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.ids import CallId, new_id
@@ -78,7 +78,7 @@ class HeldCallFeed:
         """
         self._saturated: Collection[str] = ()
         self._lease = CallId(new_id())
-        self._taken: dict[int, Place] = {}
+        self._taken: dict[int, LimitPlace] = {}
         self._has_returns = False
         """Whether calls that are not in `_taken` may run under the lease."""
         self._leases_checked_at = self._lease_renewed_at = -inf
@@ -133,12 +133,12 @@ class HeldCallFeed:
         """Whether this worker has calls that it took."""
         return bool(self._taken)
 
-    def give_back(self, places: Sequence[Place]) -> None:
+    def give_back(self, places: Sequence[LimitPlace]) -> None:
         """Let any worker take these calls again, which were not started."""
         self.forget(places)
         self._has_returns = True
 
-    def forget(self, places: Iterable[Place | None]) -> None:
+    def forget(self, places: Iterable[LimitPlace | None]) -> None:
         """Make room for further calls."""
         for place in filter(None, places):
             self._taken.pop(place.seq, None)

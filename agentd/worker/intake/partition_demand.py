@@ -16,7 +16,7 @@ from agentd.worker.call.active_call import DOUBTED_AFTER, ActiveCall
 from agentd.worker.intake.prefetch import MeanDuration
 from agentd.worker.intake.triage import Triage, local_delivery
 from flowctl.model.addresses import QueueName, SocketName, priority_queue, whole_queue
-from flowctl.model.calls.held_calls import Place, TakenCall
+from flowctl.model.calls.held_calls import LimitPlace, TakenCall
 from flowctl.model.calls.messages import Outgoing, rank_of
 from flowctl.model.cluster.placement import Assignment
 
@@ -131,7 +131,7 @@ def taken_window(pace: MeanDuration, capacity: int) -> int:
 
 def taken_calls(
     triage: Triage, taken: Sequence[TakenCall], now: float
-) -> tuple[list[ActiveCall], list[Place]]:
+) -> tuple[list[ActiveCall], list[LimitPlace]]:
     """Return the calls for the admission, and the places of those whose socket is gone here."""
     calls = []
     unbound = []

@@ -211,9 +211,9 @@ def load(
     origin["environment"] = chosen_by
     check_required(values, environ)
     is_default = uses_host and _names_no_cluster(sources, values)
-    if is_default and (order := installed_cluster.find_order()):
-        values |= installed_cluster.read_urls(order)
-        origin |= dict.fromkeys(SERVERS, str(order))
+    if is_default and (host_config_file := installed_cluster.find_config_file()):
+        values |= installed_cluster.read_urls(host_config_file)
+        origin |= dict.fromkeys(SERVERS, str(host_config_file))
     _check_one_cluster(origin)
     state = values["state"] or f"sqlite:///{paths.data / 'state.db'}"
     broker = values["broker"] or f"embedded:///{paths.data / 'broker.db'}"

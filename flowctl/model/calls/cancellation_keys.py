@@ -13,7 +13,7 @@ from flowctl.model.ids import alone, in_network, steps_of
 
 
 class Recipient(NamedTuple):
-    """Where a call runs; the workers of other places need not confirm its cancellation."""
+    """Where a call runs; workers elsewhere need not confirm its cancellation."""
 
     network: str = ""
     """Empty if it is unknown."""

@@ -196,7 +196,7 @@ def around(path: Path) -> list[Path]:
     return [path[:depth] for depth in range(1, len(path))]
 
 
-def place_id(canvas: CallId, path: Path) -> CallId:
+def node_id(canvas: CallId, path: Path) -> CallId:
     """Return the call ID of a node, always the same; that of the root is the ID of the canvas."""
     return CallId(descendant_id(canvas, "canvas", canvas, path_text(path))) if path else canvas
 
@@ -263,7 +263,7 @@ class Canvas(RunAttributes, frozen=True, kw_only=True):
         That call is the parent of its steps.
         """
         options = SendOptions(run_id=self.run_id, **run_attributes(self))
-        return Message.first(place_id(self.id, path), NULL, options, reply_to=self.reply_to)
+        return Message.first(node_id(self.id, path), NULL, options, reply_to=self.reply_to)
 
     def queue_of(self, step: Step) -> QueueName:
         """Return the queue that receives the message of a step."""

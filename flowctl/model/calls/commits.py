@@ -19,7 +19,7 @@ from flowctl.model.addresses import QueueName
 from flowctl.model.calls.call_events import EMITTED
 from flowctl.model.calls.calls import Answer, Call, Event
 from flowctl.model.calls.canvas import Launch
-from flowctl.model.calls.held_calls import Place
+from flowctl.model.calls.held_calls import LimitPlace
 from flowctl.model.calls.inputs import StoredInput
 from flowctl.model.calls.messages import Failure, Message, Outgoing
 from flowctl.model.calls.values import Value
@@ -75,7 +75,7 @@ class Finished(Struct, kw_only=True):
     """
     record: bool = True
     """False if `track` excludes this call: only its outbox is stored."""
-    place: Place | None = None
+    place: LimitPlace | None = None
     """The place in a partition that the call has, and that the commit frees."""
     retry: Outgoing | None = None
     """The next attempt, if it keeps that place instead of being sent."""

@@ -45,7 +45,7 @@ class SocketSample(Struct, frozen=True, kw_only=True):
     """Whether the applied function may run."""
 
 
-class ComparisonOrder(Struct, frozen=True, kw_only=True):
+class ComparisonRequest(Struct, frozen=True, kw_only=True):
     """What a local run compares; its home has the new code."""
 
     processor: str

@@ -42,7 +42,7 @@ MAX_TEXT = 200
 """Characters of the text of a field; a longer one ends with its digest, so it remains distinct."""
 
 Steps = tuple[str, ...]
-FieldPlace = tuple[str | int, ...]
+FieldLocation = tuple[str | int, ...]
 """The names and list indexes that lead to a field of a decoded value."""
 Scalar = str | int | float | bool
 _Level = dict[str, msgspec.Raw] | list[msgspec.Raw] | Scalar | None
@@ -71,7 +71,7 @@ def parse(path: str) -> Steps:
     (('items', '0', 'sku'), ('run',), ('a.b',), ())
 
     Raises:
-        ValueError: the text is not a path; the message has the place and the remedy.
+        ValueError: the text is not a path; the message has the position and the remedy.
     """
     if len(path) > MAX_PATH:
         raise ValueError(f"a path has at most {MAX_PATH} characters, got {len(path):,}")
@@ -79,13 +79,13 @@ def parse(path: str) -> Steps:
         raise ValueError(f"invalid path {json.dumps(path)}; {_EXAMPLES}")
     text = path if path[0] in ".[" else f".{path}"
     steps: list[str] = []
-    place = 0
-    while place < len(text) and text != ".":
-        if not (step := _STEP.match(text, place)):
-            rest = text[max(place, len(text) - len(path)) :]
+    offset = 0
+    while offset < len(text) and text != ".":
+        if not (step := _STEP.match(text, offset)):
+            rest = text[max(offset, len(text) - len(path)) :]
             raise ValueError(f'invalid path "{path}" at "{rest}"; {_EXAMPLES}')
         steps.append(step[1] or step[2] or json.loads(step[3]))
-        place = step.end()
+        offset = step.end()
     return tuple(steps)
 
 
@@ -124,7 +124,7 @@ def text_at(
 
 
 def read_field(content: bytes, steps: Steps) -> Scalar | StoredField | None:
-    """Return a field in the content of a stored value, or its place if it is in a further one."""
+    """Return a field in the content of a stored value, or its location in a further one."""
     try:
         field = _scalar(msgspec.Raw(content), steps)
     except _UNREADABLE:
@@ -188,25 +188,25 @@ def children(field: Any) -> Iterable[tuple[str | int, Any]]:
     return enumerate(field) if isinstance(field, list) else ()
 
 
-def walk(value: Any) -> Iterator[tuple[FieldPlace, Any]]:
+def walk(value: Any) -> Iterator[tuple[FieldLocation, Any]]:
     """Yield a decoded value and all its fields, level by level.
 
     A caller that stops early has therefore seen the outer ones.
 
-    >>> [place for place, _ in walk({"items": [{"sku": "a"}], "id": 7})]
+    >>> [location for location, _ in walk({"items": [{"sku": "a"}], "id": 7})]
     [(), ('items',), ('id',), ('items', 0), ('items', 0, 'sku')]
     """
     yield (), value
-    pending = deque[tuple[FieldPlace, Any]]([((), value)])
+    pending = deque[tuple[FieldLocation, Any]]([((), value)])
     while pending:
-        place, parent = pending.popleft()
+        location, parent = pending.popleft()
         for step, field in children(parent):
-            yield (field_place := (*place, step), field)
+            yield (field_location := (*location, step), field)
             if isinstance(field, dict | list):
-                pending.append((field_place, field))
+                pending.append((field_location, field))
 
 
-def path_text(place: FieldPlace, *, any_index: bool = False) -> str:
+def path_text(location: FieldLocation, *, any_index: bool = False) -> str:
     """Return the printable path of a field; with `any_index`, all items of a list share one.
 
     >>> path_text(("items", 0, "sku")), path_text(("items", 0, "a.b"), any_index=True)
@@ -215,7 +215,7 @@ def path_text(place: FieldPlace, *, any_index: bool = False) -> str:
     '.'
     """
     parts = []
-    for step in place:
+    for step in location:
         if isinstance(step, int):
             parts.append("[]" if any_index else f"[{step}]")
         elif _NAME.fullmatch(step):
@@ -237,12 +237,12 @@ def _search(
     body = msgspec.Raw(value.body)
     try:
         if value.content_type == ARGUMENTS:
-            places = _in_arguments(body, steps, parameters)
+            candidates = _in_arguments(body, steps, parameters)
         elif value.content_type == JSON:
-            places = _in_value(body, steps, argument, parameters)
+            candidates = _in_value(body, steps, argument, parameters)
         else:
             return None
-        for part, rest in places:
+        for part, rest in candidates:
             field = _scalar(part, rest)
             if isinstance(field, StoredField):
                 stored.append(field)
@@ -256,7 +256,7 @@ def _search(
 def _in_value(
     body: msgspec.Raw, steps: Steps, argument: str, parameters: Sequence[Argument]
 ) -> Iterator[tuple[msgspec.Raw, Steps]]:
-    """Yield the places that a path can mean in the value of one argument, or in a whole input."""
+    """Yield the fields that a path can mean in the value of one argument, or in a whole input."""
     yield body, steps
     if not steps:
         return
@@ -273,7 +273,7 @@ def _in_value(
 def _in_arguments(
     body: msgspec.Raw, steps: Steps, parameters: Sequence[Argument]
 ) -> Iterator[tuple[msgspec.Raw, Steps]]:
-    """Yield the places that a path can mean in an object of arguments."""
+    """Yield the fields that a path can mean in an object of arguments."""
     members = _level_decoder()(body)
     if not isinstance(members, dict):
         yield body, steps
@@ -335,7 +335,7 @@ def _index(step: str, length: int) -> int | None:
 
 
 def _in_reference(reference: dict[str, Any], steps: Steps) -> Scalar | StoredField | None:
-    """Return a field that a reference contains, or its place if the stored value may have it."""
+    """Return a field that a reference contains, or its location if the stored value may have it."""
     if not (is_reference(reference) and reference[KEY]):
         return None
     if reference["type"] not in (("dict", "list") if steps else ("str",)):

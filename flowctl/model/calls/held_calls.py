@@ -53,7 +53,7 @@ class HeldCall(Struct, frozen=True, kw_only=True):
     """The partition in which it takes turns."""
 
 
-class Place(Struct, frozen=True):
+class LimitPlace(Struct, frozen=True):
     """The row of a held call that a worker has taken."""
 
     socket: QueueName
@@ -68,7 +68,7 @@ class Place(Struct, frozen=True):
 class TakenCall(Struct, frozen=True):
     """A held call whose turn has come."""
 
-    place: Place
+    place: LimitPlace
     queue: QueueName
     message: Message
     starts: int

@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from flowctl.base.text.formatting import one_line, plural, printable, size
 from flowctl.model.calls.comparisons import FieldChange
-from flowctl.model.calls.field_paths import FieldPlace, children, path_text
+from flowctl.model.calls.field_paths import FieldLocation, children, path_text
 from flowctl.portable.formats.references import is_reference
 
 Outputs = Mapping[str, Any]
@@ -46,7 +46,7 @@ _VALUE = "value"
 class FieldDifference(NamedTuple):
     """A field with two values."""
 
-    place: FieldPlace
+    location: FieldLocation
     """Begins with the name of an output."""
     aspect: str
     """What differs: `type`, `length`, `order` or `value`."""
@@ -58,21 +58,21 @@ def differences(before: Outputs, after: Outputs) -> Iterator[FieldDifference]:
     """Yield the fields that differ. The order of keys does not count, that of lists does.
 
     >>> before, after = {"": {"a": 1, "b": [True]}}, {"": {"b": [1], "a": 1.0}}
-    >>> [difference.place[1:] for difference in differences(before, after)]
+    >>> [difference.location[1:] for difference in differences(before, after)]
     [('b', 0)]
     """
-    pending: list[tuple[FieldPlace, Any, Any]] = [
+    pending: list[tuple[FieldLocation, Any, Any]] = [
         ((name,), before.get(name, []), after.get(name, [])) for name in {**before, **after}
     ]
     while pending:
-        place, old, new = pending.pop()
+        location, old, new = pending.pop()
         if aspect := _aspect(old, new):
-            yield FieldDifference(place, aspect, old, new)
+            yield FieldDifference(location, aspect, old, new)
         elif isinstance(old, dict | list):
             ours = dict(children(old))
             theirs = dict(children(new))
             pending += [
-                ((*place, step), ours.get(step, _MISSING), theirs.get(step, _MISSING))
+                ((*location, step), ours.get(step, _MISSING), theirs.get(step, _MISSING))
                 for step in reversed({**ours, **theirs})
             ]
 
@@ -110,15 +110,15 @@ def changes(
 ) -> tuple[FieldChange, ...]:
     """Return one change of each kind; `noise` is what differs between two runs of the same code."""
     varying = {_cause(difference): difference.after for difference in noise}
-    places = {place for place, aspect in varying if aspect}
+    locations = {location for location, aspect in varying if aspect}
     by_kind: tuple[dict[str, FieldChange], ...] = {}, {}
     for difference in differences(before, after):
-        place = difference.place
-        is_inside = any(place[:end] in places for end in range(1, len(place)))
+        location = difference.location
+        is_inside = any(location[:end] in locations for end in range(1, len(location)))
         varies = is_inside or _cause(difference) in varying
         # The last index counts: a list may be a pair of a time and a value.
-        kind = f"{_path(place, any_index=True)} {place[-1]} {difference.aspect}"
-        again = varying.get((place, _VALUE), difference.after)
+        kind = f"{_path(location, any_index=True)} {location[-1]} {difference.aspect}"
+        again = varying.get((location, _VALUE), difference.after)
         is_third = difference.aspect == _VALUE and again not in (
             difference.before,
             difference.after,
@@ -133,15 +133,15 @@ def changes(
     return (*by_kind[False].values(), *by_kind[True].values())
 
 
-def _cause(difference: FieldDifference) -> tuple[FieldPlace, str]:
+def _cause(difference: FieldDifference) -> tuple[FieldLocation, str]:
     """Return what a difference shares with those of other runs; new keys may have random names."""
     if difference.before is _MISSING:
-        return difference.place[:-1], ""
-    return difference.place, difference.aspect
+        return difference.location[:-1], ""
+    return difference.location, difference.aspect
 
 
 def _change(difference: FieldDifference, kind: str, varies: bool, hide: Hide) -> FieldChange:
-    place, aspect, old, new = difference
+    location, aspect, old, new = difference
     before = hide(_text(old))
     after = hide(_text(new))
     if aspect == _LENGTH:
@@ -153,8 +153,8 @@ def _change(difference: FieldDifference, kind: str, varies: bool, hide: Hide) ->
     elif isinstance(old, str) and isinstance(new, str):
         before, after = _from_first_difference(before, after)
     return FieldChange(
-        field=shortened(hide(_path(place, any_index=True))),
-        path=shortened(hide(_path(place))),
+        field=shortened(hide(_path(location, any_index=True))),
+        path=shortened(hide(_path(location))),
         before=shortened(before),
         after=shortened(after),
         kind=kind,
@@ -169,12 +169,12 @@ def _from_first_difference(old: str, new: str) -> tuple[str, str]:
     return (f"…{old[start:]}", f"…{new[start:]}") if start > _SHOWN // 3 else (old, new)
 
 
-def _path(place: FieldPlace, *, any_index: bool = False) -> str:
-    path = path_text(place[1:], any_index=any_index)
-    if place[0] == RESULT:
+def _path(location: FieldLocation, *, any_index: bool = False) -> str:
+    path = path_text(location[1:], any_index=any_index)
+    if location[0] == RESULT:
         return path
     separator = "" if path.startswith(("[", ".")) else "."
-    return f"{place[0]}{separator}{path.removesuffix('.')}"
+    return f"{location[0]}{separator}{path.removesuffix('.')}"
 
 
 def _text(value: Any) -> str:

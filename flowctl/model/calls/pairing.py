@@ -51,8 +51,10 @@ def pair(placed: Sequence[tuple[Position, Slot]], needs: Sequence[str]) -> list[
         if is_ended or absences[Reason.FAILURE].touch(position):
             pairings.append(Pairing(slots, runs=False))
         elif missing:
-            place = f" at position {'.'.join(map(str, position))}" if position else ""
-            pairings.append(Pairing(slots, False, f"no value for {' and '.join(missing)}{place}"))
+            at_position = f" at position {'.'.join(map(str, position))}" if position else ""
+            pairings.append(
+                Pairing(slots, False, f"no value for {' and '.join(missing)}{at_position}")
+            )
         else:
             pairings += _calls(slots)
     # Values of outer positions that fill all arguments are paired at each inner position, but are

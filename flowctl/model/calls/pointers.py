@@ -59,12 +59,12 @@ def read_pointer(text: str) -> Pointer | None:
     >>> read_pointer("c1:").path, read_pointer("nonsense"), read_pointer("c1:x")
     ((), None, None)
     """
-    canvas, _, place = text.rpartition(":")
-    numbers = place.rstrip(_MARKS)
+    canvas, _, marked_path = text.rpartition(":")
+    numbers = marked_path.rstrip(_MARKS)
     path = read_path(numbers)
     if not canvas or path is None:
         return None
-    return Pointer(CallId(canvas), path, *_flags(place[len(numbers) :]))
+    return Pointer(CallId(canvas), path, *_flags(marked_path[len(numbers) :]))
 
 
 def is_in_caught_part(pointer_text: str) -> bool:

@@ -20,7 +20,7 @@ from flowctl.model.states import CallStatus
 
 
 class RunStatus(StrEnum):
-    """Where a run is; one that is in several places has the first of them."""
+    """Where a run is; if its calls have several of these, the first one counts."""
 
     RUNNING = "running"
     APPROVAL = "approval"
@@ -81,7 +81,7 @@ class AlikeCalls(NamedTuple):
 
 
 class OpenCalls(Struct, frozen=True, kw_only=True):
-    """The open calls of a run that have the same status at one place."""
+    """The open calls of a run that have the same status in one queue."""
 
     status: RunStatus
     queue: QueueName
@@ -183,7 +183,7 @@ class RunState(Struct, frozen=True, kw_only=True):
         return sum(calls.count for calls in self.waits if calls.status is status)
 
     def queues(self, status: RunStatus) -> list[QueueName]:
-        """Return the places of the open calls with a status."""
+        """Return the open calls with a status."""
         return sorted({calls.queue for calls in self.waits if calls.status is status})
 
     def _describe(self, status: RunStatus) -> str:
@@ -194,7 +194,7 @@ class RunState(Struct, frozen=True, kw_only=True):
 
 
 def first_status(statuses: Iterable[RunStatus]) -> RunStatus:
-    """Return the status of a run that is in several places."""
+    """Return the status of a run whose calls have several statuses."""
     return min(statuses, key=[*RunStatus].index)
 
 

@@ -58,7 +58,7 @@ class Match(NamedTuple):
     """The idempotency key, if that has matched."""
 
 
-class RunPlace(Struct, frozen=True):
+class RunLocation(Struct, frozen=True):
     """A call of a run that has not finished, or the last one of a run that is done."""
 
     status: RunStatus
@@ -79,7 +79,7 @@ class FoundRun(Struct, frozen=True, kw_only=True):
     began_at: datetime | None
     calls: int
     status: RunStatus
-    places: tuple[RunPlace, ...]
+    places: tuple[RunLocation, ...]
     tags: tuple[Tag, ...]
     key: str
     """The idempotency key, if that has matched."""
@@ -87,7 +87,7 @@ class FoundRun(Struct, frozen=True, kw_only=True):
     @property
     def partial(self) -> bool:
         """Whether a gather or join continued without a value, whatever its `status` is."""
-        return any(place.status is RunStatus.PARTIAL for place in self.places)
+        return any(location.status is RunStatus.PARTIAL for location in self.places)
 
 
 class KeyedCall(NamedTuple):
@@ -156,9 +156,9 @@ def input_rows(
 ) -> list[TagRow]:
     """Return the rows for the paths of a socket; `parameters` are those of its task."""
     network = socket.network
-    place = socket.name
+    socket_name = socket.name
     return [
-        (message.run_id, name, "", canonical(field), network, place, message.id)
+        (message.run_id, name, "", canonical(field), network, socket_name, message.id)
         for name, path in socket.spec.tags.items()
         for message, value in inputs
         if (field := find(path, value, message.argument, parameters=parameters)) is not None

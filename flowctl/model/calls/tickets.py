@@ -379,19 +379,19 @@ def _merge(parts: Sequence[Gather]) -> list[Gather]:
         return list(parts)
     levels: defaultdict[int, dict[tuple[object, ...], Gather]] = defaultdict(dict)
     for part in parts:
-        place = (part.call_id, part.index, *(index for index, _, _ in part.branches))
-        levels[len(part.branches)][place] = part
+        indexes = (part.call_id, part.index, *(index for index, _, _ in part.branches))
+        levels[len(part.branches)][indexes] = part
     left: list[Gather] = []
     for depth in range(max(levels), 0, -1):
         siblings: defaultdict[tuple[object, ...], list[Gather]] = defaultdict(list)
-        for place, part in levels[depth].items():
-            siblings[place[:-1]].append(part)
-        for place, group in siblings.items():
+        for indexes, part in levels[depth].items():
+            siblings[indexes[:-1]].append(part)
+        for indexes, group in siblings.items():
             is_whole = len(group) >= min(part.branches[-1][1] for part in group)
             if is_whole and group[0].branches[-1][2] in ("", FAILED_HERE):
-                levels[depth - 1][place] = structs.replace(
+                levels[depth - 1][indexes] = structs.replace(
                     group[0], branches=group[0].branches[:-1]
                 )
-            elif place not in levels[depth - 1]:
+            elif indexes not in levels[depth - 1]:
                 left += group
     return [*levels[0].values(), *left]

@@ -88,8 +88,8 @@ class Wait(Struct, frozen=True, kw_only=True):
     def sentence(self, now: datetime, *, with_socket: bool = True) -> str:
         """Return how many wait, for what, where most of them, and since when."""
         noun = plural(self.count, "value" if self.reason == JOIN else "call")
-        place = f" at {self.socket}" if with_socket else ""
-        parts = [f"{noun}{place} {'waits' if self.count == 1 else 'wait'} for {self.awaited}"]
+        at_socket = f" at {self.socket}" if with_socket else ""
+        parts = [f"{noun}{at_socket} {'waits' if self.count == 1 else 'wait'} for {self.awaited}"]
         if groups := self.groups_text():
             kind = "partition" if len(self.groups) == 1 else "partitions"
             parts.append(f"{'first' if self.reason == JOIN else kind} {groups}")

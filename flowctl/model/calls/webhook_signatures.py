@@ -20,7 +20,7 @@ class InvalidSignature(Denied):
     """A delivery is not signed with the secret of its webhook, or not recently."""
 
 
-class _Claim(NamedTuple):
+class _SignatureHeaders(NamedTuple):
     """What the headers of a delivery state."""
 
     signatures: Sequence[str]
@@ -41,19 +41,23 @@ def verify(
         Misconfigured: a secret does not have the format of the scheme.
     """
     scheme = webhook.signature
-    claim = _claim(scheme, headers)
-    signed = claim.prefix.encode("latin-1", "replace") + body
+    signature_headers = _read_signatures(scheme, headers)
+    signed = signature_headers.prefix.encode("latin-1", "replace") + body
     expected = [_signature(scheme, _key(scheme, secret), signed) for secret in secrets]
-    given = [signature.encode(errors="replace") for signature in claim.signatures]
+    given = [signature.encode(errors="replace") for signature in signature_headers.signatures]
     if not any(hmac.compare_digest(valid, other) for valid in expected for other in given):
         raise InvalidSignature(
             "the signature does not match the secret",
             remedy="use the same secret on both sides, and no proxy that changes the body",
         )
-    if claim.time is None:
+    if signature_headers.time is None:
         return
-    is_time = claim.time.isascii() and claim.time.isdecimal() and len(claim.time) <= _TIME_DIGITS
-    if not is_time or abs(now - int(claim.time)) > webhook.tolerance:
+    is_time = (
+        signature_headers.time.isascii()
+        and signature_headers.time.isdecimal()
+        and len(signature_headers.time) <= _TIME_DIGITS
+    )
+    if not is_time or abs(now - int(signature_headers.time)) > webhook.tolerance:
         raise InvalidSignature(
             f"the time of the signature is not within {duration(webhook.tolerance)} of the present",
             remedy="check the clocks of both sides",
@@ -75,7 +79,7 @@ def challenge_response(secret: str, challenge: str) -> str:
     return "v1," + _signature(Scheme.STANDARD, key, challenge.encode()).decode()
 
 
-def _claim(scheme: Scheme, headers: Headers) -> _Claim:
+def _read_signatures(scheme: Scheme, headers: Headers) -> _SignatureHeaders:
     def header(name: str) -> str:
         if not (text := headers.get(name.lower(), "")):
             raise InvalidSignature(
@@ -84,19 +88,19 @@ def _claim(scheme: Scheme, headers: Headers) -> _Claim:
         return text
 
     if scheme is Scheme.GITHUB:
-        return _Claim(_values([header("X-Hub-Signature-256")], "sha256="))
+        return _SignatureHeaders(_values([header("X-Hub-Signature-256")], "sha256="))
     if scheme is Scheme.STRIPE:
         items = header("Stripe-Signature").split(",")
         time = next(iter(_values(items, "t=")), "")
-        return _Claim(_values(items, "v1="), f"{time}.", time)
+        return _SignatureHeaders(_values(items, "v1="), f"{time}.", time)
     if scheme is Scheme.SLACK:
         items = [header("X-Slack-Signature")]
         time = header("X-Slack-Request-Timestamp")
-        return _Claim(_values(items, "v0="), f"v0:{time}:", time)
+        return _SignatureHeaders(_values(items, "v0="), f"v0:{time}:", time)
     headers = with_standard_names(headers)
     items = header("webhook-signature").split()
     time = header("webhook-timestamp")
-    return _Claim(_values(items, "v1,"), f"{header('webhook-id')}.{time}.", time)
+    return _SignatureHeaders(_values(items, "v1,"), f"{header('webhook-id')}.{time}.", time)
 
 
 def _values(items: Sequence[str], label: str) -> list[str]:

@@ -33,8 +33,8 @@ def documents(mark: Mark, event: Event) -> Iterator[tuple[Mark, EventDocument]]:
     """Yield the documents of one event in order, each with its position for resuming."""
     bare_documents = [*_documents_of(event)]
     for number, document in enumerate(bare_documents, 1):
-        place = mark._replace(nth=number)
-        yield place, {"version": VERSION, "id": str(place), **document}
+        document_mark = mark._replace(nth=number)
+        yield document_mark, {"version": VERSION, "id": str(document_mark), **document}
 
 
 def _documents_of(event: Event) -> Iterator[EventDocument]:

@@ -24,7 +24,7 @@ from msgspec.structs import replace
 from flowctl.base import decoding
 from flowctl.base.regex import lazy_compile
 from flowctl.model.calls.causes import CallCondition, SampledCall
-from flowctl.model.calls.field_paths import MAX_TEXT, FieldPlace, path_text, walk
+from flowctl.model.calls.field_paths import MAX_TEXT, FieldLocation, path_text, walk
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.values import JSON, Value
 from flowctl.portable.formats.references import KEY
@@ -215,13 +215,13 @@ class InputFields:
     """The fields of many inputs; all items of a list have one path."""
 
     def __init__(self, inputs: Sequence[Any]) -> None:
-        self._fields = defaultdict[FieldPlace, list[tuple[Any, int]]](list)
+        self._fields = defaultdict[FieldLocation, list[tuple[Any, int]]](list)
         self.cut: set[int] = set()
         """The calls with more than `MOST_FIELDS` fields."""
         for call, value in enumerate(inputs):
             fields = walk(value)
-            for place, content in islice(fields, MOST_FIELDS):
-                path = tuple([step if type(step) is str else 0 for step in place])
+            for location, content in islice(fields, MOST_FIELDS):
+                path = tuple([step if type(step) is str else 0 for step in location])
                 self._fields[path].append((content, call))
             if next(fields, None):
                 self.cut.add(call)
@@ -236,7 +236,7 @@ class InputFields:
         paths = sorted(self._paths[:MOST_PATHS], key=len)
         return [family for path in paths for family in self._field_families(path, failed)]
 
-    def _field_families(self, path: FieldPlace, failed: int) -> Iterator[Family]:
+    def _field_families(self, path: FieldLocation, failed: int) -> Iterator[Family]:
         name = path_text(path, any_index=True)
         occurrences = self._fields[path]
         about = CallCondition("input", name, "=")
@@ -258,7 +258,7 @@ class InputFields:
         ]
         yield from _threshold_families(replace(about, test="length "), lengths)
 
-    def _form_families(self, about: CallCondition, path: FieldPlace) -> Iterator[Family]:
+    def _form_families(self, about: CallCondition, path: FieldLocation) -> Iterator[Family]:
         """Yield the family about the presence and the type of a field."""
         occurrences = self._fields[path]
         types = defaultdict[str, list[int]](list)

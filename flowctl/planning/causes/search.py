@@ -175,13 +175,13 @@ class CauseSearch:
 
     def _refined(self, parts: Combination) -> Combination:
         """Return a combination whose thresholds are the best of all values."""
-        for place, part in enumerate(parts):
+        for index, part in enumerate(parts):
             if isinstance(part.family, Thresholds):
                 among = self._select(parts, part)
                 bounds = part.family.candidates(self._failed & among, _FINE_CUTS)
                 bounds = [part, *(b for b in bounds if b.condition.test == part.condition.test)]
                 scores = [self._surprise(among & b.calls, self._open, self._least) for b in bounds]
-                parts = (*parts[:place], bounds[scores.index(max(scores))], *parts[place + 1 :])
+                parts = (*parts[:index], bounds[scores.index(max(scores))], *parts[index + 1 :])
         return parts
 
     def _named_by(self, error: str, parts: Combination, pool: Sequence[Candidate]) -> Combination:
@@ -190,11 +190,17 @@ class CauseSearch:
         If there is none, return `parts`.
         """
         calls = self._select(parts)
-        words = set(re.findall(r"[\w@-]+", error))
+        error_words = set(re.findall(r"[\w@-]+", error))
         for other in pool:
             about = other.condition
-            word = about.field.rpartition(".")[2] if about.test == "missing" else about.value
-            if isinstance(word, str) and word in words and other.calls & self._open == calls:
+            telling_word = (
+                about.field.rpartition(".")[2] if about.test == "missing" else about.value
+            )
+            if (
+                isinstance(telling_word, str)
+                and telling_word in error_words
+                and other.calls & self._open == calls
+            ):
                 return (other,)
         return parts
 

@@ -20,7 +20,7 @@ from flowctl.model.networks.flow import Processor
 from flowctl.model.states import DeploymentStatus, Desired, WorkerStatus
 from flowctl.planning.desired_concurrency import is_serial, target_concurrency
 from flowctl.planning.moving.layout import Layout, owner_of
-from flowctl.planning.placement import Key, place_of, unused_names
+from flowctl.planning.placement import Key, step_fields, unused_names
 
 START_LIMIT = 900.0
 """Seconds in which the new executors must be ready, including the build of their environment."""
@@ -70,7 +70,7 @@ def begin(layout: Layout, source: Deployment, agent: str, executors: int, now: f
 def _arrival(layout: Layout, processor: Processor, agent: str, concurrency: int) -> Create | Resize:
     for present in layout.active[processor.network, processor.name]:
         if present.agent == agent and not present.pinned:
-            return Resize(**place_of(present), concurrency=present.concurrency + concurrency)
+            return Resize(**step_fields(present), concurrency=present.concurrency + concurrency)
     return Create(
         network=processor.network,
         processor=processor.name,
@@ -121,8 +121,8 @@ def why_failed(layout: Layout, move: Move, target: Deployment, now: float) -> st
 def reduce(deployment: Deployment, concurrency: int) -> PlacementStep:
     """Return the step that takes concurrency from a deployment, after its running calls."""
     if left := deployment.concurrency - concurrency:
-        return Resize(**place_of(deployment), concurrency=left)
-    return Retire(**place_of(deployment))
+        return Resize(**step_fields(deployment), concurrency=left)
+    return Retire(**step_fields(deployment))
 
 
 def resume_standbys(layout: Layout, changing: Set[Key]) -> Iterator[Resume]:
@@ -138,4 +138,4 @@ def resume_standbys(layout: Layout, changing: Set[Key]) -> Iterator[Resume]:
             processor = layout.processor(deployment)
             must_wait = key in changing or (key in layout.ending and is_serial(processor.spec))
             if processor.requested_status is Desired.RUNNING and not must_wait:
-                yield Resume(**place_of(deployment))
+                yield Resume(**step_fields(deployment))

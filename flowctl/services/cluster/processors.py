@@ -193,8 +193,8 @@ def _refuse_outside(control: Control, processor: Processor, concurrency: int) ->
         )
     if concurrency >= processor.spec.concurrency:  # which was valid
         return
-    claims = control.store.fleet.deployments(processor.network, name)
-    fixed = sum(claim.concurrency for claim in claims if claim.pinned)
+    deployments = control.store.fleet.deployments(processor.network, name)
+    fixed = sum(deployment.concurrency for deployment in deployments if deployment.pinned)
     if fixed > max(concurrency, scale.max if scale else 0):
         raise InvalidInput(
             f"deployments fix a concurrency of {fixed} for {name}",

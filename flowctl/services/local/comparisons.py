@@ -28,14 +28,14 @@ from flowctl.model.calls.comparisons import (
     SAMPLE,
     CallFinding,
     Comparison,
-    ComparisonOrder,
+    ComparisonRequest,
     Effect,
     SocketComparison,
     SocketNote,
     SocketSample,
 )
 from flowctl.model.ids import RunId
-from flowctl.model.local_run import LocalRunOrder
+from flowctl.model.local_run import LocalRunRequest
 from flowctl.model.networks.flow import (
     Join,
     NetworkSpec,
@@ -267,12 +267,12 @@ class _Network:
         folder = homes[0].settings.paths.run
         file = folder / "findings"
         file.touch()
-        order = LocalRunOrder(
+        run_request = LocalRunRequest(
             network=self._name,
             begin=(),
             capture=True,
             seconds=request.seconds,
-            comparison=ComparisonOrder(
+            comparison=ComparisonRequest(
                 processor=processor,
                 samples=tuple(self._write(socket, homes, folder) for socket in sockets),
                 applied_home=homes[1].settings.environment() if homes[1:] else {},
@@ -285,7 +285,7 @@ class _Network:
             request.on_progress(reader.read())
 
         capture = local.Capture(RunId(""), 0, request.cancelled, follow)
-        ending = local.serve_in_process(homes[0], order, 0.0, capture)
+        ending = local.serve_in_process(homes[0], run_request, 0.0, capture)
         reader.read()
         if ending.trouble or ending.stopped:
             raise FlowError(

@@ -4,8 +4,8 @@ The process runs `agentd.local`, which follows the rules of workers. This module
 collects the recorded results. The process uses the terminal, or its output is captured into the
 records of the calls.
 
-One file serves both directions: this module writes the *order* (`LocalRunOrder`) into it, and the
-process replaces that with its `Ending`.
+One file serves both directions: this module writes the `LocalRunRequest` into it, and the process
+replaces that with its `Ending`.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from flowctl.model.addresses import address_of, socket_name
 from flowctl.model.calls.messages import Message, Outgoing, Payload, SendOptions
 from flowctl.model.calls.tickets import issue
 from flowctl.model.ids import CallId, RunId, new_id
-from flowctl.model.local_run import Ending, LocalRunOrder, SocketInputs, read, write
+from flowctl.model.local_run import Ending, LocalRunRequest, SocketInputs, read, write
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.planning.schedule import due_text
 from flowctl.services.calls import replays
@@ -74,7 +74,7 @@ def execute(
     timeout: float = 0.0,
     post_mortem: bool = False,
     capture: Capture | None = None,
-    serve: Callable[[Control, LocalRunOrder], Ending] | None = None,
+    serve: Callable[[Control, LocalRunRequest], Ending] | None = None,
 ) -> tuple[RunResults, Ending]:
     """Run a recipe in one process; return its results and the final messages of the process.
 
@@ -89,13 +89,13 @@ def execute(
     run_recipe.apply(control, recipe)
     run_id = capture.run_id if capture else RunId(new_id())
     begin = _begin(control, recipe.spec, given, run_id, is_trial=capture is not None)
-    order = LocalRunOrder(network=recipe.spec.name, begin=begin, post_mortem=post_mortem)
+    run_request = LocalRunRequest(network=recipe.spec.name, begin=begin, post_mortem=post_mortem)
     if capture:
-        order = replace(order, capture=True, seconds=timeout, calls=capture.calls)
+        run_request = replace(run_request, capture=True, seconds=timeout, calls=capture.calls)
     if serve:
-        ending = serve(control, replace(order, seconds=timeout))
+        ending = serve(control, replace(run_request, seconds=timeout))
     else:
-        ending = serve_in_process(control, order, timeout, capture)
+        ending = serve_in_process(control, run_request, timeout, capture)
     if ending.trouble:
         raise Refused(ending.trouble, remedy=ending.remedy)
     seconds = control.clock.monotonic() - began
@@ -153,14 +153,14 @@ def _fires(spec: NetworkSpec) -> list[SocketInputs]:
 
 
 def serve_in_process(
-    control: Control, order: LocalRunOrder, timeout: float, capture: Capture | None
+    control: Control, run_request: LocalRunRequest, timeout: float, capture: Capture | None
 ) -> Ending:
-    """Carry out an order in a new process, and return how it ended."""
+    """Carry out a request in a new process, and return how it ended."""
     descriptor, name = tempfile.mkstemp(prefix="local-", dir=control.settings.paths.run)
     file = Path(name)
     try:
         with os.fdopen(descriptor, "wb") as stream:
-            stream.write(write(order))
+            stream.write(write(run_request))
         if capture:
             return _run_captured(control, file, timeout, capture)
         status = _wait(control, file, timeout)

@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from msgspec.structs import replace
 
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import Pipeline, name_of, place_id
+from flowctl.model.calls.canvas import Pipeline, name_of, node_id
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.tags import Tag, tags_text
 from flowctl.planning import tagged_calls
@@ -89,7 +89,7 @@ def _chain_links(calls: Mapping[str, Call]) -> Iterator[tagged_calls.Link]:
         if parent and parent.socket == _CHAIN and (pointer := read_pointer(call.canvas)):
             *chain, position = pointer.path
             for index in reversed(range(position)[-_MOST_ANCESTORS:]):
-                yield place_id(pointer.canvas, (*chain, index)), call.id
+                yield node_id(pointer.canvas, (*chain, index)), call.id
 
 
 def _nearest_first(call_id: str, earlier: Mapping[str, Sequence[str]]) -> list[str]:

@@ -34,7 +34,7 @@ from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.calls.messages import Message, SendOptions
 from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.calls.runs import OF_OPEN_RECORD, RunStatus, SentCall
-from flowctl.model.calls.tags import FoundRun, Match, RunPlace, Selector
+from flowctl.model.calls.tags import FoundRun, Match, RunLocation, Selector
 from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.naming import target_place
@@ -97,26 +97,26 @@ def _first_call(control: Control, run_id: RunId) -> Call | None:
     return next((call for call in candidates if call.run_id == run_id and not call.parent), None)
 
 
-def _done(control: Control, runs: Sequence[Run], match: Match) -> list[RunPlace]:
+def _done(control: Control, runs: Sequence[Run], match: Match) -> list[RunLocation]:
     """Return the place of the last call of runs whose calls have all finished."""
     records = control.store.traffic.calls
     ends = [call for run in runs if (call := records.last_call(run.state.id))]
     if not ends:  # its records were deleted meanwhile
-        return [RunPlace(RunStatus.DONE, match.network, match.socket, "", "")]
+        return [RunLocation(RunStatus.DONE, match.network, match.socket, "", "")]
     last = max(ends, key=lambda call: call.finished_at or match.at)
     detail = "a later call ran instead" if last.status is CallStatus.SUPERSEDED else ""
     return _with_present_names(control, [_place(RunStatus.DONE, last, detail)], [last])
 
 
-def _before_record(control: Control, match: Match) -> list[RunPlace]:
+def _before_record(control: Control, match: Match) -> list[RunLocation]:
     """Return the places of a run whose first message no worker has recorded."""
     held = [*map(waits.call_of_held, waits.held_calls(control, HeldQuery(run_id=match.run_id)))]
     return [*_open_places(control, held)] or [place_without_record(control, match)]
 
 
 def _with_present_names(
-    control: Control, places: Sequence[RunPlace], run_calls: Sequence[Call]
-) -> list[RunPlace]:
+    control: Control, places: Sequence[RunLocation], run_calls: Sequence[Call]
+) -> list[RunLocation]:
     """Return places under the names that the sockets of their calls have now."""
     present = {
         str(id_): names for id_, names in renamed_queues.present_sockets(control, run_calls).items()
@@ -129,11 +129,11 @@ def _with_present_names(
     ]
 
 
-def _place(status: RunStatus, call: Call, detail: str = "") -> RunPlace:
-    return RunPlace(status, call.network, call.socket, call.id, detail)
+def _place(status: RunStatus, call: Call, detail: str = "") -> RunLocation:
+    return RunLocation(status, call.network, call.socket, call.id, detail)
 
 
-def _places(control: Control, run: Run) -> list[RunPlace]:
+def _places(control: Control, run: Run) -> list[RunLocation]:
     """Return the places of the calls of a run that have not finished successfully."""
     sent, dropped = _sent_calls(control, run.state.id)
     recorded = [
@@ -186,20 +186,20 @@ def target_of(control: Control, queue: QueueName) -> tuple[str, SocketName]:
     return split_queue(queue)
 
 
-def _waiting_place(control: Control, run: Run) -> RunPlace:
+def _waiting_place(control: Control, run: Run) -> RunLocation:
     """Return a place for an open run whose calls have moved on, or wait for other calls."""
     state = run.state
     for calls_at_place in state.waits:
         if calls_at_place.status is state.status and calls_at_place.queue:
             network, socket = target_of(control, calls_at_place.queue)
-            return RunPlace(state.status, network, socket, calls_at_place.call, "")
+            return RunLocation(state.status, network, socket, calls_at_place.call, "")
     for call in reversed(run.unfinished):
         if _is_canvas(call) or call.id in state.awaited:
             return _place(state.status, call, state.reason)
-    return RunPlace(state.status, "", SocketName(""), "", state.reason)
+    return RunLocation(state.status, "", SocketName(""), "", state.reason)
 
 
-def _lost_places(control: Control, unfinished: Sequence[Call]) -> Iterator[RunPlace]:
+def _lost_places(control: Control, unfinished: Sequence[Call]) -> Iterator[RunLocation]:
     """Yield the places of the calls that have failed or were cancelled, and have no retry."""
     statuses = (CallStatus.FAILED, CallStatus.CANCELLED)
     lost = [call for call in unfinished if call.status in statuses and not _is_skipped(call)]
@@ -233,7 +233,7 @@ def _reason(call: Call) -> str:
     return f"{call.failure.type}: {call.failure.message}".removeprefix("cancelled: ")
 
 
-def _open_places(control: Control, waiting: Sequence[Call]) -> Iterator[RunPlace]:
+def _open_places(control: Control, waiting: Sequence[Call]) -> Iterator[RunLocation]:
     if not waiting:
         return
     sentences = waits.explain(control, waiting)
@@ -284,8 +284,10 @@ def _dead_letters(control: Control, failed: Sequence[Call]) -> set[str]:
     return dead_ids
 
 
-def _queued(control: Control, network: str, socket: SocketName, call: str = "") -> RunPlace:
-    return RunPlace(RunStatus.QUEUED, network, socket, call, obstacle_of(control, network, socket))
+def _queued(control: Control, network: str, socket: SocketName, call: str = "") -> RunLocation:
+    return RunLocation(
+        RunStatus.QUEUED, network, socket, call, obstacle_of(control, network, socket)
+    )
 
 
 def obstacle_of(control: Control, network: str, socket: str) -> str:
@@ -303,7 +305,7 @@ def _removal(control: Control, network: str, kind: str) -> str:
     return f"its {object_names.words(control, network).of(kind)} was removed"
 
 
-def place_without_record(control: Control, match: Match) -> RunPlace:
+def place_without_record(control: Control, match: Match) -> RunLocation:
     """Return the place of a run whose first message no worker has recorded.
 
     Queues are counted, not read.
@@ -319,13 +321,13 @@ def place_without_record(control: Control, match: Match) -> RunPlace:
     if is_purged or calls.is_dropped(control, [run], Recipient(network, socket)):
         if not timer and _is_untracked(control, queue):
             why = f"it was cancelled, but may have run before: {_UNTRACKED}"
-            return RunPlace(RunStatus.UNKNOWN, network, socket, "", why)
-        return RunPlace(RunStatus.CANCELLED, network, socket, run, "before it started")
+            return RunLocation(RunStatus.UNKNOWN, network, socket, "", why)
+        return RunLocation(RunStatus.CANCELLED, network, socket, run, "before it started")
     if timer or match.at > control.clock.now():  # the calls of a broadcast have other IDs
         until = f"until {clock_time(timer.due_at if timer else match.at, 'seconds')}"
-        return RunPlace(RunStatus.DELAYED, network, socket, run, until)
+        return RunLocation(RunStatus.DELAYED, network, socket, run, until)
     if why := _why_unknown(control, match, queue):
-        return RunPlace(RunStatus.UNKNOWN, network, socket, "", why)
+        return RunLocation(RunStatus.UNKNOWN, network, socket, "", why)
     return _queued(control, network, socket, run)
 
 

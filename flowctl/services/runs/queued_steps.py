@@ -21,7 +21,7 @@ from flowctl.model.addresses import (
     split_queue,
 )
 from flowctl.model.calls.calls import Call, workerless_call
-from flowctl.model.calls.canvas import Canvas, Node, Step, children, name_of, place_id
+from flowctl.model.calls.canvas import Canvas, Node, Step, children, name_of, node_id
 from flowctl.model.calls.hidden_inputs import shown_input
 from flowctl.model.calls.pointers import Path, read_pointer
 from flowctl.model.calls.runs import RunState, RunStatus, SentCall
@@ -95,7 +95,7 @@ class QueuedSteps:
         with suppress(StateDenied):  # an account that may only call
             for canvas in control.store.traffic.canvases.find(new):
                 steps = islice(_steps(canvas.program), _MOST_PLACED)
-                paths = {str(place_id(canvas.id, path)): path for path, _ in steps}
+                paths = {str(node_id(canvas.id, path)): path for path, _ in steps}
                 self._programs[canvas.id] = _Program(canvas, paths)
 
     def patterns(self, control: Control, call_ids: Iterable[str]) -> dict[str, str]:
@@ -167,7 +167,7 @@ class QueuedSteps:
                 is_shown = given and any(text in given.body.decode().lower() for text in texts)
                 place = split_queue(canvas.queue_of(step))
                 if given and is_shown and self._is_readable(control, *place):
-                    paths[step_id := place_id(canvas.id, path)] = path
+                    paths[step_id := node_id(canvas.id, path)] = path
                     matches[step_id] = given
         return matches
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence, Set
 
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import Canvas, place_id
+from flowctl.model.calls.canvas import Canvas, node_id
 from flowctl.model.calls.pointers import Path, Pointer, read_pointer
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
@@ -30,7 +30,7 @@ def ended_with(control: Control, run_calls: Sequence[Call], cancelled: Set[str])
     store = control.store.traffic.canvases
     canvases = {canvas.id: canvas for canvas in store.find(ids)}
     sent: dict[str, Pointer] = {
-        place_id(id_, step.path): pointer_of(canvases[id_], step.path)
+        node_id(id_, step.path): pointer_of(canvases[id_], step.path)
         for id_, steps in store.steps(list(canvases.values())).items()
         for step in steps
         if step.path is not None

@@ -21,7 +21,7 @@ from flowctl.errors import NotFound, StateDenied
 from flowctl.model.addresses import QueueName, SocketName, processor_of, queue_of, split_queue
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import Canvas, place_id
+from flowctl.model.calls.canvas import Canvas, node_id
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
 from flowctl.model.calls.pointers import Path
 from flowctl.model.calls.values import NULL
@@ -316,7 +316,7 @@ def _sent_steps(control: Control, calls: Sequence[Call]) -> Iterator[Call]:
 
 
 def _queued_step(canvas: Canvas, path: Path, queue: QueueName) -> Call:
-    message = canvas.message(path[:-1]).child(place_id(canvas.id, path), NULL)
+    message = canvas.message(path[:-1]).child(node_id(canvas.id, path), NULL)
     network, socket = split_queue(queue)
     return call_of(
         message,

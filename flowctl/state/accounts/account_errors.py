@@ -26,7 +26,7 @@ _PRIVILEGE = re.compile(r"(\w+)(?: \((.*?)\))?(?:, |$)")
 _VERBS = {"INSERT": "add rows to", "UPDATE": "change", "DELETE": "delete from"}
 
 
-def explain_denial(error: Any, place: str) -> StateDenied:
+def explain_denial(error: Any, location: str) -> StateDenied:
     """Return the error for a statement that the server refused (SQLSTATE 42501)."""
     message = str(error.diag.message_primary or error)
     cursor = error.cursor
@@ -36,7 +36,7 @@ def explain_denial(error: Any, place: str) -> StateDenied:
     if match is None or (rule := RULES.get(match["denied"] or match["policy"])) is None:
         default_remedy = "connect as the owner of the tables, or use an account with another role"
         remedy = error.diag.message_hint or default_remedy
-        return StateDenied(f"{place}: {message}", remedy=remedy)
+        return StateDenied(f"{location}: {message}", remedy=remedy)
     if match["policy"]:
         return StateDenied(
             f"{user} is limited to other networks",
@@ -53,7 +53,7 @@ def explain_denial(error: Any, place: str) -> StateDenied:
     verb = _VERBS.get(query.partition(" ")[0], "read")
     if not right:
         return StateDenied(
-            f"{user} may not {verb} the table {table} of {place}",
+            f"{user} may not {verb} the table {table} of {location}",
             remedy="use an account with another role (see `flowctl user update`)",
         )
     name, _, everywhere = right.partition(" ")

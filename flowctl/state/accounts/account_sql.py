@@ -249,19 +249,19 @@ def install(database: Database) -> None:
     Raises:
         Refused: accounts are impossible here; the remedy says what to change.
     """
-    place = database.driver.place
+    location = database.driver.place
     owner, is_owner = _owner(database)
     if _installed_version(database):
         return
     if not is_owner:
         raise Refused(
             "only the owner of the tables can add the first account",
-            remedy=f"connect to {place} as {owner}",
+            remedy=f"connect to {location} as {owner}",
         )
     # Otherwise accounts could add functions that run with the privileges of the owner.
     if open_schema := database.execute(_OPEN_SCHEMA).fetchone():
         raise Refused(
-            f"every role may create objects in the schema {open_schema[0]} of {place}",
+            f"every role may create objects in the schema {open_schema[0]} of {location}",
             remedy=f"as a superuser of Postgres: REVOKE CREATE ON SCHEMA {open_schema[0]} "
             "FROM PUBLIC;"
             f' GRANT CREATE ON SCHEMA {open_schema[0]} TO "{owner}"',

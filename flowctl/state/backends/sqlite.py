@@ -297,8 +297,8 @@ class SqliteDriver(Driver):
     ) -> list[str]:
         """Insert rows under a conflict rule and return the ids of those that were written."""
         sql = _insert(table, tuple(columns), rule)
-        place = columns.index("id")
-        return [row[place] for row in rows if cursor.execute(sql, row).rowcount]
+        id_index = columns.index("id")
+        return [row[id_index] for row in rows if cursor.execute(sql, row).rowcount]
 
     def delete(self, cursor: Any, table: str, columns: Sequence[str], keys: Sequence[Any]) -> None:
         """Delete rows one by one: SQLite would scan the table for a list of keys."""
@@ -334,8 +334,11 @@ def _insert(table: str, columns: tuple[str, ...], rule: str, sizes: tuple[int, .
     """Return the statement for one row, or for a block with `sizes` parameters per column."""
     count = _BLOCK if sizes else 1
     sizes = sizes or (1,) * len(columns)
-    places = list(zip(accumulate(sizes, initial=1), sizes, strict=False))
-    rows = (",".join(f"?{first + row % size}" for first, size in places) for row in range(count))
+    parameter_spans = list(zip(accumulate(sizes, initial=1), sizes, strict=False))
+    rows = (
+        ",".join(f"?{first + row % size}" for first, size in parameter_spans)
+        for row in range(count)
+    )
     names = ", ".join(f'"{name}"' for name in columns)
     return f"INSERT INTO {table} ({names}) VALUES ({'),('.join(rows)}) {rule}"
 

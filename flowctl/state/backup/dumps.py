@@ -309,17 +309,17 @@ class _Loading:
             table_header = self._reader.read(line, TableHeader)
             self._check(table_header)
             self._database.execute(f'DELETE FROM "{table_header.table}"')  # rows of the migrations
-            binary_places = [table_header.columns.index(column) for column in table_header.binary]
-            line = self._load_rows(table_header, binary_places)
+            binary_indexes = [table_header.columns.index(column) for column in table_header.binary]
+            line = self._load_rows(table_header, binary_indexes)
             driver.continue_after(self._database.cursor(), table_header.table, table_header.last)
         self._reader.end(line, sum(self._rows.values()))
 
-    def _load_rows(self, part: TableHeader, places: Sequence[int]) -> str:
+    def _load_rows(self, part: TableHeader, binary_indexes: Sequence[int]) -> str:
         """Load the rows of a table, and return the line after them."""
         rows: list[tuple[Any, ...]] = []
         self._rows[part.table] = size = 0
         while (line := self._reader.next()).startswith("["):
-            rows.append(self._row(line, part, places))
+            rows.append(self._row(line, part, binary_indexes))
             size += len(line)
             if len(rows) == _PAGE or size > _MOST_WRITTEN:
                 self._insert(part, rows)
@@ -327,12 +327,12 @@ class _Loading:
         self._insert(part, rows)
         return line
 
-    def _row(self, line: str, part: TableHeader, places: Sequence[int]) -> tuple[Any, ...]:
+    def _row(self, line: str, part: TableHeader, binary_indexes: Sequence[int]) -> tuple[Any, ...]:
         row = self._reader.read(line, list[Any])
         if len(row) != len(part.columns):
             raise self._reader.damage_error(f"{len(row)} values for {len(part.columns)} columns")
-        for place in places:
-            row[place] = b64decode(row[place])
+        for index in binary_indexes:
+            row[index] = b64decode(row[index])
         return tuple(row)
 
     def _insert(self, part: TableHeader, rows: list[tuple[Any, ...]]) -> None:

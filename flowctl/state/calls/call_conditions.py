@@ -123,7 +123,7 @@ def _ran_by(call_filter: CallFilter) -> list[Any]:
     if names := call_filter.ran_by:
         address = CallRow.network.concat("/").concat(CallRow.processor)
         where.append(CallRow.processor.in_(sorted({processor for _, processor in names})))
-        where.append(address.in_([address_of(*place) for place in names]))
+        where.append(address.in_([address_of(*name) for name in names]))
     return where
 
 

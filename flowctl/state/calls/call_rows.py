@@ -52,8 +52,8 @@ _CONVERTERS: dict[type, Callable[[Any], Any]] = {
     TextColumn: _recorded_text,
 }
 _CONVERSIONS = tuple(
-    (place, convert)
-    for place, name in enumerate(Call.__struct_fields__)
+    (index, convert)
+    for index, name in enumerate(Call.__struct_fields__)
     if (convert := _CONVERTERS.get(type(getattr(CallRow, name))))
 )
 _KEPT = {"id", "at"}
@@ -99,9 +99,9 @@ OUTCOME_WITHOUT_INPUT = f"{PROGRESS} AND {_IS_CURRENT}"
 def call_row(database: Database, call: Call, *more: object) -> Row:
     """Return the values of `COLUMNS` for a call, without links of approvals, then `more`."""
     values = [*astuple(call)]
-    for place, convert in _CONVERSIONS:
-        if (value := values[place]) is not None:
-            values[place] = convert(value)
+    for index, convert in _CONVERSIONS:
+        if (value := values[index]) is not None:
+            values[index] = convert(value)
     received, started, finished = times_of(values)
     at = received or started or finished or micros(database.clock.now())
     failure = call.failure

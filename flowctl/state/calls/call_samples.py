@@ -169,7 +169,7 @@ class CallSamples(Repository):
 
 
 def _rank(number: int) -> bytes:
-    """Return the place of a call in a random order that further calls do not change."""
+    """Return the position of a call in a random order that further calls do not change."""
     return blake2b(number.to_bytes(8), digest_size=8).digest()
 
 

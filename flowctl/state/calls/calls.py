@@ -64,7 +64,7 @@ _SEARCHED_FOR_SHORT = 10
 _INPUT_BYTES = 8 << 20
 """Of inputs, after which a batch ends."""
 
-Place = tuple[Any, int]
+PageCursor = tuple[Any, int]
 """Where a call is in a sorted listing: the value that it is sorted by, and its number."""
 
 
@@ -122,16 +122,17 @@ class Calls(Repository):
     def page_after(
         self,
         filter: CallFilter,  # noqa: A002
-        place: Place | None = None,
-    ) -> tuple[list[Call], Place | None]:
-        """Return the `limit` calls after a place in the order of `filter`, without their output.
+        cursor: PageCursor | None = None,
+    ) -> tuple[list[Call], PageCursor | None]:
+        """Return the `limit` calls after a cursor in the order of `filter`, without their output.
 
-        The second value is the place of the last of them, or None where no call follows. Calls that
-        are recorded between two pages neither shift nor repeat the others. `offset` is ignored.
+        The second value is the cursor of the last of them, or None where no call follows. Calls
+        that are recorded between two pages neither shift nor repeat the others. `offset` is
+        ignored.
         """
         where = [*conditions_of(self.database, filter)]
-        if place:
-            where += _beyond(filter, place)
+        if cursor:
+            where += _beyond(filter, cursor)
         query = CallRow.select(*columns(CallRow, _LISTED), CallRow.at, CallRow.seq).where(*where)
         rows = self.database.rows(query.order_by(*_order(filter)).limit(filter.limit))
         calls = [_call(row[:-2]) for row in rows]
@@ -143,15 +144,15 @@ class Calls(Repository):
 
     @reading
     def runs_after(
-        self, call_filter: CallFilter, place: Place | None, old_before: datetime
-    ) -> tuple[list[tuple[RunId, bool]], Place | None]:
+        self, call_filter: CallFilter, cursor: PageCursor | None, old_before: datetime
+    ) -> tuple[list[tuple[RunId, bool]], PageCursor | None]:
         """Return what `page_after` does for a filter without `sort`, but much less of each call.
 
         That is its run, and whether it was received before `old_before`.
         """
         where = [*conditions_of(self.database, call_filter)]
-        if place:
-            where += _beyond(call_filter, place)
+        if cursor:
+            where += _beyond(call_filter, cursor)
         is_old = CallRow.received_at < old_before
         micros = SQL("at").alias("micros")  # converting all to times would double the cost
         query = CallRow.select(CallRow.run_id, is_old, micros, CallRow.seq).where(*where)
@@ -597,10 +598,10 @@ def _order(call_filter: CallFilter) -> list[Any]:
     return order if column is CallRow.at else [column.is_null(), *order]
 
 
-def _beyond(call_filter: CallFilter, place: Place) -> list[Any]:
+def _beyond(call_filter: CallFilter, cursor: PageCursor) -> list[Any]:
     """Return the conditions for calls that follow a position in the order of a listing."""
     column, is_descending = _sort_column(call_filter)
-    value, seq = place
+    value, seq = cursor
     later = CallRow.seq < seq if is_descending else CallRow.seq > seq
     if value is None:
         return [column.is_null(), later]

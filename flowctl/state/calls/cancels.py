@@ -54,10 +54,10 @@ from flowctl.state.calls.gathers import forget_progress
 from flowctl.state.calls.join_values import load_values, take
 from flowctl.state.calls.outbox import put
 from flowctl.state.calls.waits import Waits
+from flowctl.state.db.advisory_locks import lock_joins
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.database import Database, Repository, reading, writing
-from flowctl.state.db.place_locks import lock_places
 from flowctl.state.db.rows import bump_revision, select, update, write_events
 from flowctl.state.db.traffic_tables import (
     IS_OPEN_CALL,
@@ -296,11 +296,11 @@ class Cancels(Repository):
         """Delete the values that calls of these ids have in joins; return their number."""
         query = SlotRow.select(SlotRow.call_id, SlotRow.socket, SlotRow.key)
         query = query.where(SlotRow.call_id.in_(ids))
-        places = sorted({(socket, key) for _, socket, key in self.database.rows(query)})
-        lock_places(self.database, places)
+        joins = sorted({(socket, key) for _, socket, key in self.database.rows(query)})
+        lock_joins(self.database, joins)
         held = [id_ for id_, *_ in self.database.rows(query)]
         take(self.database, held)
-        for socket, key in places:
+        for socket, key in joins:
             forget_progress(self.database, socket, key)
         return len(held)
 

@@ -45,7 +45,7 @@ from flowctl.planning.canvas import (
     part_of,
     pointer_of,
 )
-from flowctl.planning.canvas_transaction import Arrival, CanvasChanges, Place, StepEnd
+from flowctl.planning.canvas_transaction import Arrival, CanvasChanges, CanvasPosition, StepEnd
 from flowctl.state.calls import previous_release, returning_steps
 from flowctl.state.calls.call_rows import PROGRESS, error_of, write_calls
 from flowctl.state.calls.canvas_closing import ENDED_BY_BRANCH, REASONS, Closing
@@ -353,29 +353,29 @@ class Canvases:
             changes.held = []
 
     def _fill(
-        self, arrivals: dict[Place, list[Arrival]], locked: dict[CallId, LockedCanvas]
-    ) -> list[tuple[Place, Arrival]]:
+        self, arrivals: dict[CanvasPosition, list[Arrival]], locked: dict[CallId, LockedCanvas]
+    ) -> list[tuple[CanvasPosition, Arrival]]:
         """Store values; return the lists that are full now, with the value that completed each."""
         rows = []
-        places = {}
-        for place, values in arrivals.items():
-            canvas = place[0]
-            path = path_text(place[1])
+        by_slot = {}
+        for position, values in arrivals.items():
+            canvas = position[0]
+            path = path_text(position[1])
             results = [value.body for value in values]
-            bodies = fit_results(self._database, locked[canvas].tree, place[1], results)
+            bodies = fit_results(self._database, locked[canvas].tree, position[1], results)
             for value, body in zip(values, bodies, strict=True):
-                id_ = slot_id(canvas, place[1], value.index)
-                places[id_] = place, value
+                id_ = slot_id(canvas, position[1], value.index)
+                by_slot[id_] = position, value
                 rows.append((id_, canvas, path, value.index, body))
         names = ("id", "canvas", "path", "position", "body")
-        new = defaultdict[Place, list[Arrival]](list)
+        new = defaultdict[CanvasPosition, list[Arrival]](list)
         for id_ in upsert(self._database, "canvas_slot", names, rows, KEEP_ROW):
-            place, value = places[id_]
-            new[place].append(value)
+            position, value = by_slot[id_]
+            new[position].append(value)
         return [
-            (place, arrivals[place][-1])
-            for place in sorted(new)
-            if self._count(locked[place[0]].tree, place[1], new[place])
+            (position, arrivals[position][-1])
+            for position in sorted(new)
+            if self._count(locked[position[0]].tree, position[1], new[position])
         ]
 
     def _count(self, canvas: Canvas, path: Path, values: Sequence[Arrival]) -> bool:

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 
 from flowctl.model.calls.call_events import BY_USER
-from flowctl.model.calls.canvas import BODY, Canvas, Guard, place_id
+from flowctl.model.calls.canvas import BODY, Canvas, Guard, node_id
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.pointers import Path, Pointer, path_text, read_pointer
 from flowctl.model.ids import CallId, alone, steps_of, with_dropped_steps
@@ -86,7 +86,7 @@ class Closing:
         tree = canvas.tree
         keys = [with_dropped_steps(id_) for id_ in {tree.run_id, tree.nest or tree.id}]
         bump_revision(self._rows.database)
-        drop(self._rows.database, [*sorted(keys), alone(place_id(tree.id, path))])
+        drop(self._rows.database, [*sorted(keys), alone(node_id(tree.id, path))])
 
     def _close_outwards(self, canvas: LockedCanvas, path: Path) -> None:
         while not canvas.is_closed_at(path):
@@ -191,7 +191,7 @@ def _last_canvases(rows: CanvasRows, canvas: LockedCanvas) -> list[CallId] | Non
     for path in last_positions(tree.program, rows.patterns(tree.id, ()), rows.arrived(tree.id)):
         body = (*path, BODY)
         if isinstance(at(tree.program, path), Guard) and not canvas.is_closed_at(body):
-            bodies.append(place_id(tree.id, body))
+            bodies.append(node_id(tree.id, body))
         elif path in returned and not canvas.is_closed_at(path):
             inner.append(returned[path])
         else:

@@ -13,7 +13,7 @@ from math import inf
 
 from peewee import SQL
 
-from flowctl.model.calls.canvas import Canvas, Deadline, moment_of, place_id
+from flowctl.model.calls.canvas import Canvas, Deadline, moment_of, node_id
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.pointers import Path, Pointer, path_text, read_path, read_pointer
 from flowctl.model.ids import CallId
@@ -47,7 +47,7 @@ class Deadlines(Repository):
     def of_patterns(self, canvases: Sequence[CallId]) -> dict[CallId, datetime]:
         """Return the deadlines in these canvases, by the calls of their patterns."""
         return {
-            place_id(id_, path): due
+            node_id(id_, path): due
             for some in chunks(canvases)
             for id_, path, due in self._in_canvases(some)
         }
@@ -108,7 +108,7 @@ def _may_be_ended(step: Pointer) -> bool:
 def _is_running(rows: CanvasRows, canvas: LockedCanvas, path: Path) -> bool:
     """Return whether the pattern at a position waits for a step that is not dropped already."""
     id_ = canvas.tree.id
-    is_waiting = [CallRow.id == place_id(id_, path), CallRow.status == CallStatus.WAITING]
+    is_waiting = [CallRow.id == node_id(id_, path), CallRow.status == CallStatus.WAITING]
     if canvas.is_closed_at(path) or not select(rows.database, [CallRow.id], *is_waiting):
         return False
     return rows.has_open_steps(id_, path)

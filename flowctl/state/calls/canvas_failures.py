@@ -14,7 +14,7 @@ from peewee import SQL
 
 from flowctl.model.addresses import has_short_name
 from flowctl.model.calls.call_events import BY_USER
-from flowctl.model.calls.canvas import COMPLETE, Breakage, Canvas, around, children, place_id
+from flowctl.model.calls.canvas import COMPLETE, Breakage, Canvas, around, children, node_id
 from flowctl.model.calls.pointers import Path, Pointer, path_text, read_path, read_pointer
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
@@ -133,7 +133,7 @@ class CanvasFailures:
             canvas.has_failures = False
             self._rows.save(canvas)
         renew_deadlines(self._rows, tree, paths)
-        patterns = {place_id(tree.id, near) for path in paths for near in around(path)}
+        patterns = {node_id(tree.id, near) for path in paths for near in around(path)}
         has_ended = CallRow.status.in_([CallStatus.CANCELLED, CallStatus.FAILED])
         for some in chunks(sorted(patterns)):
             where = [CallRow.id.in_(some), has_ended]
@@ -172,5 +172,5 @@ def reports_of(database: Database, canvas: Canvas, status: CallStatus) -> list[C
     is_root = [CanvasNodeRow.canvas == canvas.id, CanvasNodeRow.path == ""]
     totals = select(database, [CanvasNodeRow.total], *is_root)
     count = max([len(children(canvas.program)), *(total for (total,) in totals)])
-    steps = {place_id(canvas.id, (index,)) for index in range(count)}
+    steps = {node_id(canvas.id, (index,)) for index in range(count)}
     return [id_ for id_ in named if id_ not in steps]

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from msgspec import structs
 
 from flowctl.model.calls.call_events import BY_USER
-from flowctl.model.calls.canvas import Deadline, Step, place_id
+from flowctl.model.calls.canvas import Deadline, Step, node_id
 from flowctl.model.calls.messages import DEADLINE, Failure
 from flowctl.model.calls.pointers import Path, path_text, read_path
 from flowctl.model.ids import CallId
@@ -117,7 +117,7 @@ class FailedParts:
         kind = canvas.closing_kind(part)
         closing = canvas.closed.get(path_text(part))
         if kind and (kind == AFTER_DEADLINE or closing is None):
-            cause = place_id(self._tree.id, read_path(canvas.closing_cause(part) or "") or ())
+            cause = node_id(self._tree.id, read_path(canvas.closing_cause(part) or "") or ())
             failure = self._missed_deadline(part) if kind == AFTER_DEADLINE else REASONS[kind]
             return cause, structs.replace(failure, call_id=cause, run_id=self._tree.run_id)
         row = CanvasFailureRow

@@ -20,7 +20,7 @@ from typing import Any
 from peewee import SQL, fn
 
 from flowctl.model.addresses import QueueName
-from flowctl.model.calls.canvas import STEP_FAILED, Canvas, Deadline, Step, children, place_id
+from flowctl.model.calls.canvas import STEP_FAILED, Canvas, Deadline, Step, children, node_id
 from flowctl.model.calls.pointers import Path, path_text, read_path
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
@@ -237,7 +237,7 @@ class CanvasRows:
 
     def pattern_ids(self, canvas: CallId, part: Path) -> list[CallId]:
         """Return the IDs of the started patterns of a part, except the root."""
-        return [place_id(canvas, path) for path in self.patterns(canvas, part) if path]
+        return [node_id(canvas, path) for path in self.patterns(canvas, part) if path]
 
     def finish_calls(self, run_id: RunId, ids: Sequence[CallId], now: datetime) -> None:
         """Record waiting patterns or roots of one run as finished, and count them."""
@@ -269,7 +269,7 @@ def patterns_of(database: Database, canvases: Sequence[str]) -> list[CallId]:
     """Return the ids of the started patterns of these canvases, except their roots."""
     fields = (CanvasNodeRow.canvas, CanvasNodeRow.path)
     rows = select(database, fields, among(database, CanvasNodeRow.canvas, canvases))
-    return [place_id(CallId(id_), path) for id_, text in rows if (path := read_path(text))]
+    return [node_id(CallId(id_), path) for id_, text in rows if (path := read_path(text))]
 
 
 def close_patterns(

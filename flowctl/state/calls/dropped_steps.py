@@ -16,7 +16,7 @@ from peewee import SQL
 from flowctl.model.addresses import QueueName, split_queue
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import Canvas, place_id
+from flowctl.model.calls.canvas import Canvas, node_id
 from flowctl.model.calls.commits import Committed
 from flowctl.model.calls.messages import REMOVED, Failure
 from flowctl.model.calls.pointers import Path, Pointer, read_path
@@ -86,7 +86,7 @@ class DroppedSteps(Repository):
     def _record(self, canvas: Canvas, steps: Sequence[Pointer], reason: Failure) -> list[StepEnd]:
         database = self.database
         now = database.clock.now()
-        by_id = {place_id(canvas.id, step.path): step for step in steps}
+        by_id = {node_id(canvas.id, step.path): step for step in steps}
         queued = look_up(database, _QUEUED, [(canvas.run_id, id_) for id_ in by_id])
         calls = [_record_of(canvas, by_id[id_], queue, reason, now) for id_, queue in queued]
         close_recorded(database, calls)
@@ -102,7 +102,7 @@ def _record_of(
     canvas: Canvas, step: Pointer, queue: QueueName, reason: Failure, now: datetime
 ) -> Call:
     parent = canvas.message(step.path[:-1])
-    message = parent.child(place_id(canvas.id, step.path), NULL, canvas=step.text())
+    message = parent.child(node_id(canvas.id, step.path), NULL, canvas=step.text())
     network, socket = split_queue(queue)
     call = call_of(
         message,

@@ -42,7 +42,7 @@ from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import delete, update, write_events
 from flowctl.state.db.traffic_tables import CallRow, GatheringRow, SlotRow
 
-Place = tuple[str, str]
+CountKey = tuple[str, str]
 """Socket and key, which identify a gather or a row that counts."""
 Path = tuple[Branch, ...]
 
@@ -71,7 +71,7 @@ class _Leaf(NamedTuple):
 def join(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[CallId, list[Contribution]]:
     """Store new values and run the calls whose gather is complete; return each one's input."""
     batch = _Batch(database, fresh)
-    for arrivals in batch.places.values():
+    for arrivals in batch.by_gather.values():
         if arrivals[0].call.id not in batch.late:
             batch.add(arrivals)
     batch.write()
@@ -84,11 +84,11 @@ class _Batch:
     def __init__(self, database: Database, fresh: Mapping[CallId, Arrival]) -> None:
         self._database = database
         self._fresh = fresh
-        self.places: dict[Place, list[Arrival]] = defaultdict(list)
+        self.by_gather: dict[CountKey, list[Arrival]] = defaultdict(list)
         for arrival in fresh.values():
-            self.places[arrival.slot.socket, arrival.slot.key].append(arrival)
+            self.by_gather[arrival.slot.socket, arrival.slot.key].append(arrival)
         self._counts = _Counts(database, fresh.values())
-        self.late = _late_arrivals(database, self.places, self._counts)
+        self.late = _late_arrivals(database, self.by_gather, self._counts)
         self.fired: dict[CallId, list[Contribution]] = {call: [] for call in fresh}
         self._moved: set[str] = set()
         self._older = _older_values(database, fresh.values())
@@ -171,8 +171,8 @@ def _leaf(arrival: Arrival, call: str, slot: Slot) -> _Leaf:
 
 
 def _stored_leaves(database: Database, arrival: Arrival) -> list[_Leaf]:
-    place = SlotRow.socket == arrival.slot.socket, SlotRow.key == arrival.slot.key
-    values = load_values(database, *place)
+    of_gather = SlotRow.socket == arrival.slot.socket, SlotRow.key == arrival.slot.key
+    values = load_values(database, *of_gather)
     if (fork := arrival.ticket) and arrival.is_fork:  # a join by run may have the same key
         values = [
             (call, slot)
@@ -228,19 +228,19 @@ class _Counts:
 
     def __init__(self, database: Database, arrivals: Collection[Arrival]) -> None:
         self._database = database
-        places = set()
+        count_keys = set()
         for arrival in arrivals:
             path = _leaf(arrival, "", arrival.slot).path
             for depth in range(len(path)):
-                places.add(self._place(arrival, path[:depth]))
-        rows = look_up(database, _ARRIVED, sorted(places))
-        self._before: dict[Place, tuple[int, int]] = {
+                count_keys.add(self._count_key(arrival, path[:depth]))
+        rows = look_up(database, _ARRIVED, sorted(count_keys))
+        self._before: dict[CountKey, tuple[int, int]] = {
             (socket, key): (arrived, total) for socket, key, arrived, total in rows
         }
         self._rows = dict(self._before)
 
     @staticmethod
-    def _place(arrival: Arrival, path: Path = ()) -> Place:
+    def _count_key(arrival: Arrival, path: Path = ()) -> CountKey:
         """Return the row of a branch. Listings take a key without `/` for that of a gather."""
         slot = arrival.slot
         if not (path or arrival.is_fork):
@@ -250,7 +250,7 @@ class _Counts:
 
     def has_begun(self, arrival: Arrival) -> bool:
         """Return whether an earlier batch had a value for the same gather."""
-        return self._place(arrival) in self._before
+        return self._count_key(arrival) in self._before
 
     def add(self, arrival: Arrival, path: Path) -> None:
         """Count a value, and each branch that it completes."""
@@ -258,48 +258,50 @@ class _Counts:
         for depth in reversed(range(len(path))):
             if depth and not is_complete:
                 continue
-            place = self._place(arrival, path[:depth])
-            arrived, total = self._rows.get(place, (0, 0))
+            count_key = self._count_key(arrival, path[:depth])
+            arrived, total = self._rows.get(count_key, (0, 0))
             # Of a stream, only the last position has the total, and other values may arrive after
             # it.
             total = min(total or UNKNOWN_TOTAL, path[depth][1])
             arrived += is_complete
-            self._rows[place] = arrived, total
+            self._rows[count_key] = arrived, total
             is_complete = arrived >= total
             if depth and is_complete:
-                del self._rows[place]
+                del self._rows[count_key]
 
     def is_full(self, arrival: Arrival) -> bool:
         """Return whether a gather may be complete."""
-        arrived, total = self._rows[self._place(arrival)]
+        arrived, total = self._rows[self._count_key(arrival)]
         return arrived >= total
 
     def forget(self, arrival: Arrival) -> None:
         """Remove the row of a complete gather."""
-        del self._rows[self._place(arrival)]
+        del self._rows[self._count_key(arrival)]
 
     def drop_below(self, arrival: Arrival) -> None:
         """Remove the rows of its branches, which only late values leave incomplete."""
         socket = arrival.slot.socket
         prefix = f"{arrival.slot.key}/"
-        for place in [row for row in self._rows if row[0] == socket and row[1].startswith(prefix)]:
-            del self._rows[place]
+        for count_key in [
+            row for row in self._rows if row[0] == socket and row[1].startswith(prefix)
+        ]:
+            del self._rows[count_key]
         forget_progress(self._database, socket, arrival.slot.key)
 
     def write(self) -> None:
         """Store the changes."""
         delete_rows(self._database, "gathering", _KEY, list(self._before))
-        rows = [(*place, *numbers) for place, numbers in self._rows.items()]
+        rows = [(*count_key, *numbers) for count_key, numbers in self._rows.items()]
         insert_rows(self._database, "gathering", (*_KEY, "arrived", "total"), rows)
 
 
 def _late_arrivals(
-    database: Database, places: Mapping[Place, Sequence[Arrival]], counts: _Counts
+    database: Database, by_gather: Mapping[CountKey, Sequence[Arrival]], counts: _Counts
 ) -> dict[str, Slot]:
     """Return, by call, the values whose gather continued without them or never expected them."""
     new = {
         _event_object(arrivals[0]): arrivals
-        for arrivals in places.values()
+        for arrivals in by_gather.values()
         if not counts.has_begun(arrivals[0])
     }
     ended = {name for (name,) in look_up(database, _HAS_CONTINUED, [(name,) for name in new])}
@@ -403,14 +405,14 @@ def _supersede_notice(database: Database, arrival: Arrival) -> None:
     )
 
 
-def _move(database: Database, place: Place, call: CallId) -> None:
+def _move(database: Database, count_key: CountKey, call: CallId) -> None:
     """Move all waiting values of a gather to the call that uses them.
 
     Three statements for any number of values, since other workers cannot write to SQLite meanwhile.
     """
     mark = database.driver.parameter
     here = f"FROM slot WHERE socket = {mark} AND key = {mark}"
-    database.execute(_FIRE.format(mark) + here, [call, *place])
+    database.execute(_FIRE.format(mark) + here, [call, *count_key])
     now = micros(database.clock.now())
-    database.execute(f"{CLOSE.format(mark)} (SELECT call_id {here})", [now, *place])
-    database.execute(f"DELETE {here}", place)
+    database.execute(f"{CLOSE.format(mark)} (SELECT call_id {here})", [now, *count_key])
+    database.execute(f"DELETE {here}", count_key)

@@ -27,10 +27,10 @@ from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.call_owners import leased_ids
 from flowctl.state.calls.outbox import is_confirmed, put, put_back
+from flowctl.state.db.advisory_locks import lock_held_calls
 from flowctl.state.db.bulk_sql import Row, chunks, insert_new, look_up
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import encode, micros, moment
-from flowctl.state.db.place_locks import HELD, lock_places
 from flowctl.state.db.rows import count, delete, select, update, within
 from flowctl.state.db.tables import SocketRow, columns
 from flowctl.state.db.traffic_tables import CallRow, HeldCallRow
@@ -110,13 +110,13 @@ class HeldCalls(Repository):
         groups = groups.where(*_selection(query)).group_by(*keys)
         return [
             HeldCount(
-                socket=place,
+                socket=socket_queue,
                 reason=HoldReason(reason),
                 partition="".join(partition),
                 count=calls,
                 oldest_at=moment(oldest),
             )
-            for calls, oldest, place, reason, *partition in self.database.rows(
+            for calls, oldest, socket_queue, reason, *partition in self.database.rows(
                 groups.order_by(number.desc(), *keys).limit(limit)
             )
         ]
@@ -237,7 +237,7 @@ def _held_call(row: Row) -> HeldCall:
 
 def lock_held(database: Database, sockets: Iterable[QueueName]) -> None:
     """Lock the held calls of the networks of these sockets until the transaction ends."""
-    lock_places(database, {(HELD, network_of(socket)) for socket in sockets})
+    lock_held_calls(database, map(network_of, sockets))
     if database.driver.lock:
         database.execute(_BY_INDEX)
 

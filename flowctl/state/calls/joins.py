@@ -49,11 +49,11 @@ from flowctl.state.calls import gathers
 from flowctl.state.calls.join_runs import write_across_runs
 from flowctl.state.calls.join_values import Contribution, find_answered, slot_of, take
 from flowctl.state.calls.outbox import load_unsent, put
+from flowctl.state.db.advisory_locks import lock_joins, lock_socket_names
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.caught_calls import has_caught_failure
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, snapshot
 from flowctl.state.db.fields import moment
-from flowctl.state.db.place_locks import lock_places, lock_socket_names
 from flowctl.state.db.rows import cached_sql, exactly, load, update
 from flowctl.state.db.traffic_tables import (
     IS_OPEN_CALL,
@@ -64,9 +64,9 @@ from flowctl.state.db.traffic_tables import (
 )
 from flowctl.state.records.retention import has_unrecorded_call
 
-Place = tuple[QueueName, str]
+JoinKey = tuple[QueueName, str]
 """Socket and key, which identify a join."""
-Queues = dict[Place, dict[str, deque[Contribution]]]
+Queues = dict[JoinKey, dict[str, deque[Contribution]]]
 """Waiting values by join and argument, oldest first."""
 
 _ALL = 2**31
@@ -78,7 +78,7 @@ _BETWEEN = (
 )
 _FIRED = "SELECT call_id FROM firing WHERE call_id = {0} AND position = 0"
 _LINKS = "SELECT id, object, note FROM event WHERE object = {0} AND action = {1} LIMIT 20"
-_PLACE = "SELECT socket, key, call_id, field FROM slot WHERE call_id = {0}"
+_JOIN_OF_CALL = "SELECT socket, key, call_id, field FROM slot WHERE call_id = {0}"
 _QUEUE = "SELECT id, queue FROM socket WHERE id = {0}"
 _WAITING = f"SELECT id FROM call WHERE id = {{0}} AND {WAITS_UNSTARTED}"
 _OLDEST = (
@@ -98,9 +98,7 @@ class Joins(Repository):
         have the order of their indexes. A repeated value gets the same answer again.
         """
         arrivals = _under_present_names(self.database, arrivals)
-        lock_places(
-            self.database, {(arrival.slot.socket, arrival.slot.key) for arrival in arrivals}
-        )
+        lock_joins(self.database, {(arrival.slot.socket, arrival.slot.key) for arrival in arrivals})
         known = find_answered(self.database, [arrival.call.id for arrival in arrivals])
         fresh = {arrival.call.id: arrival for arrival in arrivals if arrival.call.id not in known}
         gathered = {id_: arrival for id_, arrival in fresh.items() if arrival.mode == "gather"}
@@ -345,26 +343,30 @@ def take_expired(database: Database, calls: Sequence[str]) -> list[ExpiredValue]
     Each is removed together with the first values of the other arguments of its join.
     """
     looks = [(call,) for call in calls]
-    lock_places(database, {(socket, key) for socket, key, *_ in look_up(database, _PLACE, looks)})
-    rows = look_up(database, _PLACE, looks)  # again: a worker may have used some before the lock
+    lock_joins(
+        database, {(socket, key) for socket, key, *_ in look_up(database, _JOIN_OF_CALL, looks)}
+    )
+    rows = look_up(
+        database, _JOIN_OF_CALL, looks
+    )  # again: a worker may have used some before the lock
     due = set(calls)
     fields = {(socket, key): field for socket, key, _, field in rows}
     most = Counter((socket, key) for socket, key, *_ in rows)
-    waiting: Queues = {place: defaultdict(deque) for place in most}
+    waiting: Queues = {join_key: defaultdict(deque) for join_key in most}
     limits = [
-        (*place, name, most[place])
-        for place in most
-        for name in _arguments(database, place)
+        (*join_key, name, most[join_key])
+        for join_key in most
+        for name in _arguments(database, join_key)
         if name
     ]
     for call, slot in _first(database, limits):
         waiting[slot.socket, slot.key][slot.argument].append((call, slot))
     taken: dict[str, ExpiredValue] = {}
-    for place, queues in waiting.items():
+    for join_key, queues in waiting.items():
         while any(queue and queue[0][0] in due for queue in queues.values()):
             present = frozenset(name for name, queue in queues.items() if queue)
             for call, slot in (queues[name].popleft() for name in sorted(present)):
-                taken[call] = ExpiredValue(slot=slot, field=fields[place], present=present)
+                taken[call] = ExpiredValue(slot=slot, field=fields[join_key], present=present)
     take(database, sorted(taken))
     for socket, key in waiting:
         if key and not key.startswith(FIELD_KEY) and not _arguments(database, (socket, key)):
@@ -418,22 +420,22 @@ def _complete(arrival: Arrival, waiting: Queues, spent: set[str]) -> list[Contri
 
 def _waiting_values(database: Database, arrivals: Iterable[Arrival]) -> Queues:
     """Return the waiting values of these joins, as many of each argument as can be used."""
-    names: dict[Place, set[str]] = defaultdict(set)
-    most: Counter[Place] = Counter()
+    names: dict[JoinKey, set[str]] = defaultdict(set)
+    most: Counter[JoinKey] = Counter()
     replaced: set[tuple[str, str, str]] = set()
     for arrival in arrivals:
-        place = arrival.slot.socket, arrival.slot.key
-        names[place] |= {*arrival.needs, arrival.slot.argument}
-        most[place] += 1
+        join_key = arrival.slot.socket, arrival.slot.key
+        names[join_key] |= {*arrival.needs, arrival.slot.argument}
+        most[join_key] += 1
         if arrival.mode == "latest":
-            replaced.add((*place, arrival.slot.argument))
-    for place in _places_with_optional(database, names):
-        names[place].update(_arguments(database, place))
-    waiting: Queues = {place: {} for place in names}
+            replaced.add((*join_key, arrival.slot.argument))
+    for join_key in _joins_with_optional(database, names):
+        names[join_key].update(_arguments(database, join_key))
+    waiting: Queues = {join_key: {} for join_key in names}
     limits = [
-        (*place, name, _ALL if (*place, name) in replaced else most[place])
-        for place in names
-        for name in names[place]
+        (*join_key, name, _ALL if (*join_key, name) in replaced else most[join_key])
+        for join_key in names
+        for name in names[join_key]
     ]
     for call, slot in _first(database, limits):
         queues = waiting[slot.socket, slot.key]
@@ -441,12 +443,12 @@ def _waiting_values(database: Database, arrivals: Iterable[Arrival]) -> Queues:
     return waiting
 
 
-def _places_with_optional(database: Database, names: Mapping[Place, set[str]]) -> set[Place]:
+def _joins_with_optional(database: Database, names: Mapping[JoinKey, set[str]]) -> set[JoinKey]:
     """Return the joins with waiting values of optional arguments.
 
     These have other names than the known ones, so the index is searched between those.
     """
-    looks = [(*place, *gap) for place, known in names.items() for gap in _gaps(known)]
+    looks = [(*join_key, *gap) for join_key, known in names.items() for gap in _gaps(known)]
     return set(look_up(database, _BETWEEN, looks))
 
 
@@ -456,11 +458,11 @@ def _gaps(names: Iterable[str]) -> Iterator[tuple[str, str]]:
     return ((after, before) for after, before in pairwise(edges) if after < before)
 
 
-def _arguments(database: Database, place: Place) -> list[str]:
+def _arguments(database: Database, join_key: JoinKey) -> list[str]:
     """Return the arguments that have values, with one index lookup each."""
     names: list[str] = []
     while True:
-        where = [SlotRow.socket == place[0], SlotRow.key == place[1]]
+        where = [SlotRow.socket == join_key[0], SlotRow.key == join_key[1]]
         if names:
             where.append(SlotRow.argument > names[-1])
         ((name,),) = database.rows(SlotRow.select(fn.MIN(SlotRow.argument)).where(*where))

@@ -23,7 +23,7 @@ from flowctl.model.addresses import QueueName
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
 from flowctl.model.calls.canvas import Canvas, Guard
-from flowctl.model.calls.held_calls import HeldCall, HoldReason, Place
+from flowctl.model.calls.held_calls import HeldCall, HoldReason, LimitPlace
 from flowctl.model.calls.messages import REJECTED
 from flowctl.model.calls.pointers import read_path, read_pointer
 from flowctl.model.ids import CallId
@@ -79,7 +79,7 @@ class _Kept(NamedTuple):
 # The start of a composition
 
 
-def keep_places(database: Database, launches: Sequence[tuple[Place, Canvas]]) -> None:
+def keep_places(database: Database, launches: Sequence[tuple[LimitPlace, Canvas]]) -> None:
     """Let new compositions keep the places of their calls, unless they have ended already.
 
     The held calls must be locked.

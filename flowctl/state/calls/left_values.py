@@ -18,9 +18,9 @@ from flowctl.model.calls.tickets import ABSENT, is_gathered_value
 from flowctl.state.calls.gathers import forget_progress
 from flowctl.state.calls.join_values import load_values, take
 from flowctl.state.calls.outbox import put
+from flowctl.state.db.advisory_locks import lock_joins
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.database import Database, Repository, reading, writing
-from flowctl.state.db.place_locks import lock_places
 from flowctl.state.db.rows import among, count, select
 from flowctl.state.db.tables import SocketRow
 from flowctl.state.db.traffic_tables import WAITS_UNSTARTED, SlotRow
@@ -73,7 +73,7 @@ class LeftValues(Repository):
         """Move values to the outbox for a queue, or delete them for None; return their messages."""
         database = self.database
         chosen = SlotRow.call_id.in_(ids)
-        lock_places(database, set(select(database, [SlotRow.socket, SlotRow.key], chosen)))
+        lock_joins(database, set(select(database, [SlotRow.socket, SlotRow.key], chosen)))
         values = load_values(database, chosen, SQL(IS_LEFT))
         delete_values(database, [call_id for call_id, _ in values])
         moved = [
@@ -98,7 +98,7 @@ class LeftValues(Repository):
 
 
 def _as_sent(slot: Slot) -> Message:
-    """Return the message of a value so that it finds its place again without its plug's queue."""
+    """Return the message of a value so that it finds its join again without its plug's queue."""
     if is_gathered_value(slot.message) or slot.message.content_type == ABSENT:
         return slot.message
     return structs.replace(slot.message, argument=slot.argument)
@@ -107,10 +107,10 @@ def _as_sent(slot: Slot) -> Message:
 def delete_values(database: Database, ids: Sequence[str]) -> None:
     """Delete the values of these calls, and the counts of the gathers that have no other values."""
     of_calls = among(database, SlotRow.call_id, ids)
-    places = set(select(database, [SlotRow.socket, SlotRow.key], of_calls))
-    if places:
+    joins = set(select(database, [SlotRow.socket, SlotRow.key], of_calls))
+    if joins:
         take(database, ids)
-    for socket, key in sorted(places):
+    for socket, key in sorted(joins):
         others = SlotRow.socket == socket, SlotRow.key == key
         if not select(database, [SlotRow.seq], *others, limit=1):
             forget_progress(database, socket, key)

@@ -21,8 +21,8 @@ from flowctl.model.calls.canvas import (
     Pipeline,
     Step,
     children,
+    node_id,
     nodes,
-    place_id,
     result_id,
 )
 from flowctl.model.calls.pointers import Path
@@ -60,7 +60,7 @@ class Progress:
             if not isinstance(node, Pipeline):
                 continue
             for index in range(len(node.steps)):
-                step = place_id(self.canvas.id, (*path, index))
+                step = node_id(self.canvas.id, (*path, index))
                 yield from (step, result_id(step))
 
 
@@ -103,7 +103,7 @@ def _position(
 ) -> int:
     """Return the index of the step that a pipeline awaits; earlier records may have expired."""
     for index in reversed(range(len(node.steps))):
-        step = place_id(progress.canvas.id, (*path, index))
+        step = node_id(progress.canvas.id, (*path, index))
         if (*path, index) in progress.failed:  # it may have finished in a closed part
             return index
         if step in statuses:

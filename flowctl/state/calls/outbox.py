@@ -210,8 +210,8 @@ def _unconfirmed_keys(database: Database, messages: Sequence[Outgoing]) -> set[R
 def timers_of(messages: Sequence[Outgoing], since: datetime) -> list[Timer]:
     """Return the timers of messages whose delays count from a moment."""
     return [
-        Timer(outgoing.queue, outgoing.message, since + timedelta(seconds=outgoing.delay), place)
-        for place, outgoing in enumerate(messages)
+        Timer(outgoing.queue, outgoing.message, since + timedelta(seconds=outgoing.delay), index)
+        for index, outgoing in enumerate(messages)
     ]
 
 

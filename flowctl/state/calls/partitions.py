@@ -32,7 +32,7 @@ from peewee import SQL
 
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.commits import Known
-from flowctl.model.calls.held_calls import HeldCall, HoldReason, Place, Room, TakenCall
+from flowctl.model.calls.held_calls import HeldCall, HoldReason, LimitPlace, Room, TakenCall
 from flowctl.model.calls.messages import LOW, Message, rank_of
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import SocketSpec
@@ -58,8 +58,8 @@ from flowctl.state.calls.places import (
     read_places,
     return_places,
     set_numbers,
+    spare_places,
     take_places,
-    unclaimed_places,
 )
 from flowctl.state.db.bulk_sql import Row, chunks, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
@@ -274,7 +274,7 @@ class Partitions(Repository):
             )
 
     @idempotent_writing
-    def end(self, places: Sequence[Place]) -> None:
+    def end(self, places: Sequence[LimitPlace]) -> None:
         """Free the places of calls that were taken, and whose outcome was already on record."""
         lock_held(self.database, {place.socket for place in places})
         end_places(self.database, places)
@@ -376,7 +376,7 @@ def _insert_calls(
         (call.limit_name, call.limit_partition): sockets[call.socket].limit for _, call in limited
     }
     places = read_places(database, limits, now)
-    free = unclaimed_places(database, limits, places, now)
+    free = spare_places(database, limits, places, now)
     to_fill = {}
     overtaking_ranks: dict[Partition, int] = {}
     for rank, index in sorted((rank_of(call.message.priority), index) for index, call in limited):
@@ -556,7 +556,7 @@ def _lease_calls(
     expired_rows = set(expired)
     calls = {
         seq: TakenCall(
-            Place(socket, seq, lease, socket in single),
+            LimitPlace(socket, seq, lease, socket in single),
             queue,
             decode(message),
             starts,

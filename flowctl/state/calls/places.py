@@ -25,7 +25,7 @@ from typing import NamedTuple
 
 from flowctl.model.addresses import QueueName, network_of, processor_of, socket_of
 from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.held_calls import HoldReason, Place
+from flowctl.model.calls.held_calls import HoldReason, LimitPlace
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.networks.limits import PartitionLimit
 from flowctl.model.states import Desired, ProcessorStatus
@@ -128,7 +128,7 @@ def _free(limits: Limits, places: Mapping[Partition, Places], now: int) -> dict[
     }
 
 
-def unclaimed_places(
+def spare_places(
     database: Database, limits: Limits, places: Mapping[Partition, Places], now: int
 ) -> dict[Partition, int]:
     """Return the free places of the partitions that have some; 0 where calls wait for them."""
@@ -333,7 +333,7 @@ def commit_places(database: Database, outcomes: Sequence[Finished], won: Collect
     end_places(database, places)
 
 
-def _keep_for_retry(database: Database, place: Place, retry: Outgoing) -> None:
+def _keep_for_retry(database: Database, place: LimitPlace, retry: Outgoing) -> None:
     """Turn a running row into that of its retry, which keeps the place until it is due."""
     row = HeldCallRow
     message = retry.message
@@ -373,7 +373,7 @@ def _pass_on_single_places(database: Database, where: str, lease: str) -> None:
     database.execute(f"DELETE FROM held_call {where}", [lease])
 
 
-def end_places(database: Database, places: Sequence[Place]) -> None:
+def end_places(database: Database, places: Sequence[LimitPlace]) -> None:
     """End the rows of running calls, unless their leases have passed to other workers.
 
     A row remains as `ENDED` if a call waits for its place, or if it has the next start of its

@@ -40,7 +40,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import (
     COMPLETE,
     START,
-    place_id,
+    node_id,
     result_id,
 )
 from flowctl.model.calls.messages import RESULT_PLUG
@@ -248,7 +248,7 @@ def _steps_of_root(root: Call, unplaced: dict[CallId, Call]) -> Iterator[tuple[C
     while unread:
         path, pattern = unread.pop()
         for index in range(pattern.outputs):
-            child = unplaced.get(place_id(root.id, (*path, index)))
+            child = unplaced.get(node_id(root.id, (*path, index)))
             if child and has_socket(child.socket):
                 yield child.id, (*path, index)
             elif child:
@@ -452,7 +452,7 @@ class PreviousRuns:
         counts = Counter[tuple[QueueName, CallId]]()
         for id_, steps in reader.steps(list(run.canvases.values())).items():
             for step in steps:
-                if step.path is not None and place_id(id_, step.path) not in run.known:
+                if step.path is not None and node_id(id_, step.path) not in run.known:
                     counts[self._names.present(step.queue), id_] += 1
         for (queue, id_), count in counts.items():
             if self._may_wait(queue, run.active_at):
@@ -470,7 +470,7 @@ class PreviousRuns:
         socket = self._socket_of(sender)
         if exit_ := self._flows.exit_of_canvas(socket):
             return self._presumed_report(run, sender, exit_)
-        if sender.id in run.canvases or place_id(sender.id, (0,)) in run.known:
+        if sender.id in run.canvases or node_id(sender.id, (0,)) in run.known:
             return self._presumed_report(run, sender, socket)
         plugs = self._flows.plugs[socket]
         if sender.status == CallStatus.FINISHED:

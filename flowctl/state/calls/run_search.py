@@ -209,7 +209,7 @@ class RunSearch(Repository):
     @reading
     def latest_of_sockets(self, sockets: Sequence[tuple[str, str]], calls: int) -> list[RunId]:
         """Return the runs of the last calls of each network and socket, the newest first."""
-        rows = look_up(self.database, _LATEST_OF_SOCKET, [(*place, calls) for place in sockets])
+        rows = look_up(self.database, _LATEST_OF_SOCKET, [(*socket, calls) for socket in sockets])
         return list(dict.fromkeys(run_id for run_id, _ in sorted(rows, key=lambda row: -row[1])))
 
     @reading
@@ -312,13 +312,13 @@ def _waits_for_worker() -> Any:
 
 def _is_at_broker(call_id: Any) -> list[Any]:
     """Return the conditions that the message of a call is neither held nor delayed."""
-    places = (
+    tables = (
         (HeldCallRow.call_id, SQL("reason <> 'ended'")),
         (TimerRow.message_id, SQL("in_trash + 0 = 0")),
     )
     return [
         ~fn.EXISTS(stored.model.select(SQL("1")).where(stored == call_id, is_waiting))
-        for stored, is_waiting in places
+        for stored, is_waiting in tables
     ]
 
 

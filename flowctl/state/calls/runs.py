@@ -20,7 +20,7 @@ from flowctl.model.addresses import NO_QUEUE, QueueName, has_socket, network_of,
 from flowctl.model.calls.call_events import AS_NEW_CALL, AWAITED
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
-from flowctl.model.calls.canvas import place_id
+from flowctl.model.calls.canvas import node_id
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import OMITTED, REMOVED, Outgoing
 from flowctl.model.calls.plug_messages import SKIPPED
@@ -49,7 +49,7 @@ _ANY_CALL = "SELECT MIN(run_id) FROM call WHERE run_id >= {0} AND run_id <= {0}"
 _FINISHED = "SELECT run_id, calls FROM finished_count WHERE run_id = {0}"
 
 
-def _place_of(call_id: str) -> str:
+def _wait_columns(call_id: str) -> str:
     """Return the columns that tell whether the message of a call is held or delayed."""
     # The sum keeps the planner from using the index of all timers outside of the trash.
     return f"""
@@ -60,13 +60,13 @@ def _place_of(call_id: str) -> str:
 _RECORDED = f"""SELECT COUNT(*), MIN(id), run_id, network, socket, status,
     status = 'waiting' AND started_at IS NOT NULL,
     status = 'waiting' AND EXISTS (SELECT 1 FROM decision WHERE call_id = call.id),
-    parent <> '' AND plug = '' AND received_at IS NULL, {_place_of("call.id")}
+    parent <> '' AND plug = '' AND received_at IS NULL, {_wait_columns("call.id")}
 FROM call WHERE run_id = {{0}} AND {IS_OPEN_CALL} GROUP BY 3, 4, 5, 6, 7, 8, 9, 10, 11"""
-_PLACE_OF_CALL = f"""SELECT {{0}} AS id, EXISTS (SELECT 1 FROM decision WHERE call_id = {{0}}),
-    {_place_of("{0}")}"""
+_WAIT_OF_CALL = f"""SELECT {{0}} AS id, EXISTS (SELECT 1 FROM decision WHERE call_id = {{0}}),
+    {_wait_columns("{0}")}"""
 _HAS_NO_RECORD = "NOT EXISTS (SELECT 1 FROM call WHERE id = queued_call.call_id)"
 _UNRECORDED = f"""SELECT COUNT(*), MIN(call_id), run_id, queue, cleans_up,
-    {_place_of("queued_call.call_id")}
+    {_wait_columns("queued_call.call_id")}
 FROM queued_call WHERE run_id = {{0}} AND {_HAS_NO_RECORD} GROUP BY 3, 4, 5, 6, 7"""
 _QUEUED = f"""SELECT call_id, queue, parent, cleans_up FROM queued_call
 WHERE run_id = {{0}} AND {_HAS_NO_RECORD} ORDER BY call_id LIMIT {{1}}"""
@@ -197,7 +197,7 @@ class Runs(Repository):
             if call.status not in TERMINAL
             and not (call.status is CallStatus.WAITING and call.started_at)
         }
-        rows = look_up(self.database, _PLACE_OF_CALL, [(id_,) for id_ in open_calls])
+        rows = look_up(self.database, _WAIT_OF_CALL, [(id_,) for id_ in open_calls])
         statuses = {}
         for id_, has_decision, held_for, has_timer in rows:
             recorded = open_calls[id_].status
@@ -387,7 +387,7 @@ def _broken_compositions(records: Sequence[Row]) -> set[CallId]:
         call_id
         for call_id, _, socket, status, _, fails_with_step, *_ in records
         if status in (CallStatus.FAILED, CallStatus.CANCELLED)
-        and (fails_with_step or not has_socket(socket) or place_id(call_id, (0,)) in ids)
+        and (fails_with_step or not has_socket(socket) or node_id(call_id, (0,)) in ids)
     }
 
 

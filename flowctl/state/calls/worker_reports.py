@@ -67,9 +67,11 @@ class WorkerReports(Repository):
 
         `process` only identifies the process; `values` are the columns to write.
         """
-        place = exactly(WorkerReportRow, network=process.network, deployment=process.deployment)
+        of_deployment = exactly(
+            WorkerReportRow, network=process.network, deployment=process.deployment
+        )
         of_process = [
-            *place,
+            *of_deployment,
             WorkerReportRow.worker == process.worker,
             WorkerReportRow.pid == process.pid,
         ]
@@ -78,7 +80,7 @@ class WorkerReports(Repository):
         # Nobody reports the end of workers whose host was lost.
         is_old = WorkerReportRow.expires_at < server_time(self.database) - _KEPT
         delete(self.database, WorkerReportRow, _HAS_CONFIRMED, is_old)
-        delete(self.database, WorkerReportRow, *place)
+        delete(self.database, WorkerReportRow, *of_deployment)
         row = (process.network, process.deployment, process.worker, process.pid)
         insert_new(
             self.database, "worker_report", ("network", "deployment", "worker", "pid"), [row]
@@ -93,11 +95,13 @@ class WorkerReports(Repository):
     @reading
     def unconcerned_workers(self, recipients: Collection[Recipient]) -> set[str]:
         """Return the workers that cannot receive the calls of any of these recipients."""
-        places = _WorkerPlaces(self.database)
+        receivers = _Receivers(self.database)
         return {
             worker
             for worker, network, _ in self._positions()
-            if not any(places.can_receive(worker, network, recipient) for recipient in recipients)
+            if not any(
+                receivers.can_receive(worker, network, recipient) for recipient in recipients
+            )
         }
 
     @reading
@@ -106,14 +110,14 @@ class WorkerReports(Repository):
 
         It is infinite for a recipient without workers.
         """
-        places = _WorkerPlaces(self.database)
+        receivers = _Receivers(self.database)
         workers = sorted(self._positions(), key=itemgetter(2))
         return {
             recipient: next(
                 (
                     confirmed
                     for worker, network, confirmed in workers
-                    if places.can_receive(worker, network, recipient)
+                    if receivers.can_receive(worker, network, recipient)
                 ),
                 inf,
             )
@@ -233,7 +237,7 @@ class WorkerReports(Repository):
         return select(self.database, fields, *where)
 
 
-class _WorkerPlaces:
+class _Receivers:
     """Decides which workers can receive a call; in doubt, one can."""
 
     def __init__(self, database: Database) -> None:

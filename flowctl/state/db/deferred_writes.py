@@ -58,8 +58,8 @@ class DeferredWrites:
     ) -> list[str]:
         """Collect new rows and return their IDs."""
         self.insert(cursor, table, columns, rows, rule)
-        place = columns.index("id")
-        return [row[place] for row in rows]
+        id_index = columns.index("id")
+        return [row[id_index] for row in rows]
 
     def delete(self, _cursor: Any, table: str, columns: Sequence[str], keys: Sequence[Any]) -> None:
         """Collect the keys of rows to delete."""

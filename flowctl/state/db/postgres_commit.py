@@ -249,8 +249,8 @@ _READERS = {
 
 def _send_columns(cursor: Any, writes: DeferredWrites) -> bool:
     calls = writes.inserted["call"]
-    place = calls.columns.index("id")
-    cursor.execute(_ARE_NEW, [_array([row[place] for row in calls.rows])])
+    id_index = calls.columns.index("id")
+    cursor.execute(_ARE_NEW, [_array([row[id_index] for row in calls.rows])])
     if not cursor.fetchone()[0]:
         return False
     statements = [_SETTINGS]

@@ -68,9 +68,9 @@ def load(
     """Return the rows that match all of `where` as values, sorted by name by default."""
     # Fields without a column are filled by the caller.
     names = tuple(name for name in struct.__struct_fields__ if name in table._meta.fields)  # noqa: SLF001
-    places = order or (table.name,)
+    sort_columns = order or (table.name,)
     fields = columns(table, names)
-    rows = select(database, fields, *where, order=places, limit=limit, locked=locked)
+    rows = select(database, fields, *where, order=sort_columns, limit=limit, locked=locked)
     return [struct(**dict(zip(names, row, strict=True))) for row in rows]
 
 
@@ -165,9 +165,9 @@ def find(
     if len(matches) > 1:
         matches = originals_first(matches, lambda match: cast("Any", match).network)
     if len(matches) > 1:
-        places = ", ".join(sorted(cast("Any", match).network for match in matches))
+        networks = ", ".join(sorted(cast("Any", match).network for match in matches))
         raise InvalidInput(
-            f'{kind} "{name}" is in several networks: {places}', remedy=f"use NETWORK/{name}"
+            f'{kind} "{name}" is in several networks: {networks}', remedy=f"use NETWORK/{name}"
         )
     return matches[0]
 

@@ -42,8 +42,8 @@ Key = tuple[str, str]
 """Network and name."""
 
 
-class Claim(NamedTuple):
-    """The placement of a deployment."""
+class Allocation(NamedTuple):
+    """What a deployment uses of its agent."""
 
     agent: str
     concurrency: int
@@ -63,20 +63,20 @@ class Placement:
     def __init__(
         self,
         agents: Mapping[str, Agent],
-        claims: Mapping[Key, Claim],
+        allocations: Mapping[Key, Allocation],
         processors: Mapping[Key, Desired],
         needs: Mapping[Key, Reservation],
         sharing: Mapping[Key, int],
     ) -> None:
         self._agents = agents
-        self._claims = dict(claims)
+        self._allocations = dict(allocations)
         self._processors = processors
         self._needs = needs
         self._sharing = sharing
         self._left: dict[str, Amounts] = defaultdict(Amounts)
         self._left |= {name: Amounts.from_agent(agent) for name, agent in agents.items()}
-        for claim in claims.values():
-            self._left[claim.agent].take(claim.needs, claim.slots)
+        for allocation in allocations.values():
+            self._left[allocation.agent].take(allocation.needs, allocation.slots)
         self.created: dict[Key, tuple[Create, Desired]] = {}
         self.resized: dict[Key, int] = {}
         self.resumed: list[Key] = []
@@ -89,7 +89,7 @@ class Placement:
         key = step.network, step.deployment
         if isinstance(step, Create):
             return self._create(key, step)
-        present = self._claims.get(key)
+        present = self._allocations.get(key)
         if present is None or present.is_retired:
             return "the deployment is gone"
         if isinstance(step, Resize):
@@ -103,21 +103,23 @@ class Placement:
         desired = self._processors.get((step.network, step.processor))
         if desired is None:
             return "the processor is gone"
-        if key in self._claims:
+        if key in self._allocations:
             return "the name is taken"
         processor = step.network, step.processor
         needs = self._needs.get(processor, NOTHING)
-        claim = Claim(step.agent, step.concurrency, needs, self._sharing.get(processor, 1))
-        if refusal := self._check_capacity(step.agent, claim.slots, needs):
+        allocation = Allocation(
+            step.agent, step.concurrency, needs, self._sharing.get(processor, 1)
+        )
+        if refusal := self._check_capacity(step.agent, allocation.slots, needs):
             return refusal
         is_paused = step.is_standby and desired is Desired.RUNNING
         self.created[key] = step, Desired.PAUSED if is_paused else desired
-        self._claims[key] = claim
-        self._left[step.agent].take(needs, claim.slots)
+        self._allocations[key] = allocation
+        self._left[step.agent].take(needs, allocation.slots)
         self.events.append((step, "created", f"on {step.agent}, concurrency {step.concurrency}"))
         return ""
 
-    def _resize(self, key: Key, step: Resize, present: Claim) -> str:
+    def _resize(self, key: Key, step: Resize, present: Allocation) -> str:
         resized = present._replace(concurrency=step.concurrency)
         growth = resized.slots - present.slots
         if step.concurrency < 1:
@@ -125,7 +127,7 @@ class Placement:
         if growth > 0 and (refusal := self._check_capacity(present.agent, growth, present.needs)):
             return refusal
         self.resized[key] = step.concurrency
-        self._claims[key] = resized
+        self._allocations[key] = resized
         self._left[present.agent].take(present.needs, growth)
         self.events.append(
             (step, "resized", f"concurrency {present.concurrency} -> {step.concurrency}")
@@ -139,12 +141,12 @@ class Placement:
         self.events.append((step, "resumed", f"on {step.agent}"))
         return ""
 
-    def _retire(self, key: Key, step: PlacementStep, present: Claim) -> None:
+    def _retire(self, key: Key, step: PlacementStep, present: Allocation) -> None:
         agent = self._agents.get(present.agent)
         if agent is None or agent.status not in ALIVE:
             self._left[present.agent].take(present.needs, -present.slots)
         self.retired.append(key)
-        self._claims[key] = present._replace(is_retired=True)
+        self._allocations[key] = present._replace(is_retired=True)
         self.events.append((step, "retired", f"from {present.agent}"))
 
     def _check_capacity(self, name: str, slots: int, needs: Reservation) -> str:
@@ -193,8 +195,8 @@ def _read(database: Database, steps: Sequence[PlacementStep]) -> Placement:
         deployments += load(database, Deployment, DeploymentRow, *named)
     needs = reservations(database)
     sharing = calls_per_executor(database)
-    claims = {
-        (deployment.network, deployment.name): Claim(
+    allocations = {
+        (deployment.network, deployment.name): Allocation(
             deployment.agent,
             deployment.concurrency,
             needs.get((deployment.network, deployment.processor), NOTHING),
@@ -206,7 +208,7 @@ def _read(database: Database, steps: Sequence[PlacementStep]) -> Placement:
     fields = (ProcessorRow.network, ProcessorRow.name, ProcessorRow.requested_status)
     rows = select(database, fields, ProcessorRow.requested_status != Desired.REMOVED)
     processors = {(network, name): desired for network, name, desired in rows}
-    return Placement(agents, claims, processors, needs, sharing)
+    return Placement(agents, allocations, processors, needs, sharing)
 
 
 def reservations(database: Database) -> dict[Key, Reservation]:

@@ -43,7 +43,7 @@ OwnSocket = tuple[SocketSpec, bool]
 """A socket of a processor, and whether it is paused."""
 
 
-class _Place(Struct, frozen=True):
+class _SocketIdentity(Struct, frozen=True):
     network: str
     name: str
 
@@ -145,8 +145,8 @@ def socket(database: Database, name: str, network: str = "") -> Socket:
         NotFound: there is none.
         InvalidInput: several networks have one.
     """
-    place = find(database, _Place, SocketRow, "socket", name, network)
-    return sockets(database, *within(SocketRow, network=place.network, name=place.name))[0]
+    identity = find(database, _SocketIdentity, SocketRow, "socket", name, network)
+    return sockets(database, *within(SocketRow, network=identity.network, name=identity.name))[0]
 
 
 def with_sockets(bare: Processor, own_sockets: list[OwnSocket]) -> Processor:

@@ -234,11 +234,11 @@ class Journal(Repository):
         others = map(self._with_differences, self._entries(inside, *since, limit=None))
         changed = [*map(self._with_differences, numbered), *filter(_is_version, others)]
 
-        def place(entry: Entry) -> tuple[int, int]:
+        def sort_key(entry: Entry) -> tuple[int, int]:
             earlier = (known.version for known in numbered if known.id < entry.id)
             return entry.version or max(earlier, default=number), entry.id
 
-        changed.sort(key=place, reverse=True)
+        changed.sort(key=sort_key, reverse=True)
         known = [entry.version for entry in changed if entry.version]
         first = number - len(of_version)
         # The versions must have no gap, or the recipe cannot be derived.

@@ -38,10 +38,10 @@ from flowctl.model.addresses import (
 from flowctl.model.networks.name_history import NO_NAMES, NameChange, NameHistory, SocketNames, Span
 from flowctl.model.states import CallStatus
 from flowctl.state.db import catalogue, table_life
+from flowctl.state.db.advisory_locks import lock_held_calls, lock_socket_names
 from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
-from flowctl.state.db.place_locks import HELD, lock_places, lock_socket_names
 from flowctl.state.db.rows import count, delete, insert, load, record, select, update
 from flowctl.state.db.tables import NameChangeRow, NetworkRow, PlugRow, SocketRow
 from flowctl.state.db.traffic_tables import (
@@ -110,10 +110,10 @@ def rename(database: Database, old: QueueName, new: QueueName, *, merges: bool =
 def _follow_network(database: Database, old: str, new: str) -> None:
     """Replace the name of a network in the tables that follow it without a foreign key."""
     for declared in catalogue.with_fate(table_life.Renaming.FOLLOWS):
-        place = declared.network
-        if isinstance(place, table_life.InColumn) and not place.has_foreign_key:
-            is_own = declared.column(place.column) == old
-            update(database, declared.table, [is_own], **{place.column: new})
+        network_column = declared.network
+        if isinstance(network_column, table_life.InColumn) and not network_column.has_foreign_key:
+            is_own = declared.column(network_column.column) == old
+            update(database, declared.table, [is_own], **{network_column.column: new})
 
 
 def _follow_socket(database: Database, network: str, old: str, new: str) -> None:
@@ -250,7 +250,7 @@ def _rename_waiting(
     lock_socket_names(database, is_changing=True)
     for column in catalogue.following_columns(table_life.Name.FULL_SOCKET):
         rename_in(database, column, old, new, *is_of_present(column))
-    lock_places(database, [(HELD, network_of(old))])
+    lock_held_calls(database, [network_of(old)])
     has_socket = is_of_present(HeldCallRow.socket)
     # The queue of a plug may begin with the name of a processor, and keep it.
     is_processor = is_prefix(old) and not is_network

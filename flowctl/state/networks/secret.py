@@ -71,9 +71,9 @@ class Secrets(Repository):
         """
         bump_revision(self.database)
         find(self.database, Network, NetworkRow, "network", secret.network)
-        place = exactly(SecretRow, network=secret.network, name=secret.name)
-        versions = [old.version for old in load(self.database, Secret, SecretRow, *place)]
-        delete(self.database, SecretRow, *place)
+        where = exactly(SecretRow, network=secret.network, name=secret.name)
+        versions = [old.version for old in load(self.database, Secret, SecretRow, *where)]
+        delete(self.database, SecretRow, *where)
         row = structs.asdict(secret) | {"version": max(versions, default=0) + 1}
         insert(self.database, SecretRow, [row])
         return self._replace_executors(secret.network, secret.name)
@@ -88,18 +88,18 @@ class Secrets(Repository):
         known = self.list_secrets()
         changed = [new for old in known if (new := encrypt_again(old)).key_id != old.key_id]
         for secret in changed:
-            place = exactly(SecretRow, network=secret.network, name=secret.name)
+            where = exactly(SecretRow, network=secret.network, name=secret.name)
             values = {"key_id": secret.key_id, "encrypted": secret.encrypted}
-            update(self.database, SecretRow, place, **values)
+            update(self.database, SecretRow, where, **values)
         fields = (ValueStoreRow.url, ValueStoreRow.credentials)
         for url, old in select(self.database, fields, ValueStoreRow.credentials.is_null(False)):
-            place = exactly(ValueStoreRow, url=url)
-            update(self.database, ValueStoreRow, place, credentials=encrypt_again(old))
+            where = exactly(ValueStoreRow, url=url)
+            update(self.database, ValueStoreRow, where, credentials=encrypt_again(old))
         for channel in load(self.database, StoredChannel, AlertChannelRow):
             if (secret := encrypt_again(channel.secret)).key_id != channel.key_id:
-                place = exactly(AlertChannelRow, name=channel.name)
+                where = exactly(AlertChannelRow, name=channel.name)
                 values = {"key_id": secret.key_id, "encrypted": secret.encrypted}
-                update(self.database, AlertChannelRow, place, **values)
+                update(self.database, AlertChannelRow, where, **values)
                 changed.append(secret)
         return changed
 

@@ -49,16 +49,18 @@ class CallTotals(Repository):
         """
         Events(self.database).advance(_CURSOR, mark, term=term)
         rows = [
-            (_name(*place, measure), value)
-            for place, measures in totals.items()
+            (_name(*processor, measure), value)
+            for processor, measures in totals.items()
             for measure, value in measures.items()
         ]
         insert_rows(self.database, "counter", ("name", "value"), sorted(rows), _REPLACE)
 
     @writing
-    def forget(self, totals: Totals, places: Iterable[tuple[str, str]]) -> None:
+    def forget(self, totals: Totals, processors: Iterable[tuple[str, str]]) -> None:
         """Delete the totals of these processors and tasks."""
-        names = [_name(*place, measure) for place in places for measure in totals[place]]
+        names = [
+            _name(*processor, measure) for processor in processors for measure in totals[processor]
+        ]
         delete_keys(self.database, "counter", "name", names)
 
 

@@ -184,8 +184,8 @@ class Events(Repository):
         appears before one already returned. `commits_of` omits the batches of other processors.
         """
         writer = _WRITER if _stable_condition(self.database) else "'0'"
-        place = SQL("(written_by, id) > (%s::text::xid8, %s)", (str(after.writer), after.id))
-        where = [place if _stable_condition(self.database) else EventRow.id > after.id]
+        is_later = SQL("(written_by, id) > (%s::text::xid8, %s)", (str(after.writer), after.id))
+        where = [is_later if _stable_condition(self.database) else EventRow.id > after.id]
         where += [*within(EventRow, network=network, kind=kind), *_stable_condition(self.database)]
         if commits_of is not None:
             is_listed = SQL("kind <> 'batch'")  # the condition of `event_listed_order`
@@ -239,9 +239,9 @@ class Events(Repository):
     @reading
     def cursor(self, name: str) -> Mark | None:
         """Return the stored position of a reader, or None before its first one."""
-        of_reader = CounterRow.name.in_(list(_places(name)))
+        of_reader = CounterRow.name.in_(list(_counters(name)))
         rows = dict(select(self.database, [CounterRow.name, CounterRow.value], of_reader))
-        return Mark(*(rows[place] for place in _places(name))) if rows else None
+        return Mark(*(rows[counter] for counter in _counters(name))) if rows else None
 
     @writing
     def advance(self, name: str, mark: Mark, *, term: int | None = None) -> None:
@@ -251,8 +251,8 @@ class Events(Repository):
             Conflict: the leader of `term` no longer leads.
         """
         check_term(self.database, term)
-        for place, value in zip(_places(name), mark[:2], strict=True):
-            row = CounterRow.insert(name=place, value=value)
+        for counter, value in zip(_counters(name), mark[:2], strict=True):
+            row = CounterRow.insert(name=counter, value=value)
             self.database.change(
                 row.on_conflict(conflict_target=[CounterRow.name], preserve=[CounterRow.value])
             )
@@ -307,6 +307,6 @@ def _stable_condition(database: Database) -> list[Any]:
     return [SQL(f"written_by < {_HORIZON}")]
 
 
-def _places(name: str) -> tuple[str, str]:
+def _counters(name: str) -> tuple[str, str]:
     """Return the names of the two counters that store the position of a reader."""
     return f"{name}.writer", f"{name}.id"

@@ -421,8 +421,8 @@ def _keyed_calls(database: Database, key: str, *, with_webhooks: bool) -> list[K
     for network, processor, task, queue, scope in sockets:
         scopes += [(scope or queue, queue), (f"{network_scopes[network]}.canvas", "")]
         if module := modules.get((network, processor, task)):
-            places = "", network_scopes[network]
-            scopes += [(f"function/{place}/{module}.{task}", queue) for place in places]
+            prefixes = "", network_scopes[network]
+            scopes += [(f"function/{prefix}/{module}.{task}", queue) for prefix in prefixes]
     if with_webhooks:
         scopes += select(database, [row.id, row.queue], SQL("spec").contains('"webhook":{'))
     # Where a renaming changed the scope, earlier calls have IDs from the former name.

@@ -85,11 +85,11 @@ def copies(database: Database, network: str, old: str, new: str) -> list[Renamed
     known = [(user, name, spec.original) for user, name, spec in rows if spec.original]
     renamed_copies: list[RenamedCopy] = []
     renamed = [(network, old, new)]
-    for place, was, becomes in renamed:  # copies of copies are appended
+    for renamed_in, was, becomes in renamed:  # copies of copies are appended
         for user, name, former in known:
-            if (user, former.user) == (place, was):
+            if (user, former.user) == (renamed_in, was):
                 original = replace(former, user=becomes)
-            elif (former.network, former.name) == (place, was):
+            elif (former.network, former.name) == (renamed_in, was):
                 original = replace(former, name=becomes)
             else:
                 continue

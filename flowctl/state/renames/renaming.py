@@ -42,9 +42,9 @@ from flowctl.recipe.load.new_names import (
 )
 from flowctl.state.calls.join_values import load_values, take
 from flowctl.state.calls.outbox import is_confirmed, put
+from flowctl.state.db.advisory_locks import lock_socket_names
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Repository, reading, writing
-from flowctl.state.db.place_locks import lock_socket_names
 from flowctl.state.db.rows import (
     bump_revision,
     count,
@@ -161,8 +161,8 @@ class Renaming(Repository):
             "name": socket_name(new, short_name),
             "queue": socket_queue(network, new, short_name),
         }
-        place = exactly(SocketRow, network=network, name=socket_name(old, short_name))
-        update(self.database, SocketRow, place, **values, **write_stamp(self.database))
+        where = exactly(SocketRow, network=network, name=socket_name(old, short_name))
+        update(self.database, SocketRow, where, **values, **write_stamp(self.database))
 
     def _follow_in_recipe(self, network: str, old: str, new: str, plugs: Mapping[str, str]) -> None:
         where = exactly(NetworkRow, name=network)
@@ -248,10 +248,10 @@ class Renaming(Repository):
     def _replace_secrets(self, network: str, secrets: Sequence[Secret]) -> None:
         """Store all secrets of a network with a new encryption, unless one changed meanwhile."""
         for secret in secrets:
-            place = exactly(SecretRow, network=network, name=secret.name)
-            place.append(SecretRow.version == secret.version)
+            where = exactly(SecretRow, network=network, name=secret.name)
+            where.append(SecretRow.version == secret.version)
             values = {"key_id": secret.key_id, "encrypted": secret.encrypted}
-            if not update(self.database, SecretRow, place, **values):
+            if not update(self.database, SecretRow, where, **values):
                 raise Conflict(f"secret {secret.name} was changed meanwhile", remedy="try again")
         if count(self.database, SecretRow, SecretRow.network == network) != len(secrets):
             raise Conflict("a secret was added meanwhile", remedy="try again")

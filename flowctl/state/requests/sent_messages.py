@@ -125,7 +125,7 @@ class SentMessages(Repository):
         at = micros(server_time(self.database) - _BEFORE)
         # Rows that are in the outbox already stay there, and are in the backup, too.
         mark = new_id()
-        rows = [outbox_row(outgoing, mark, at + place) for place, outgoing in enumerate(messages)]
+        rows = [outbox_row(outgoing, mark, at + index) for index, outgoing in enumerate(messages)]
         insert_new(self.database, "outbox", COLUMNS, rows)
         ids = [outgoing.message.id for outgoing in messages]
         # The deletion lets the trigger copy them, and nothing publishes them.

@@ -41,7 +41,7 @@ def request(flow, socket, state, network="shop"):
     shared, former = flow._flow, flow._queue
     if shared._runners:  # a local flow reads pauses only when it loads its code
         own = LocalControl(control, former._broker, shared.clock)
-        flow._queue = shared.queue = LocalQueue(own, (), former._order, None)
+        flow._queue = shared.queue = LocalQueue(own, (), former._run_request, None)
         shared.queue.sent = []
         shared.load(network)
 

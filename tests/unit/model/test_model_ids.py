@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from flowctl.base import clock
-from flowctl.model.calls.canvas import place_id
+from flowctl.model.calls.canvas import node_id
 from flowctl.model.ids import CallId, child_call_id, is_id, new_id
 
 
@@ -35,7 +35,7 @@ def test_outputs_are_of_the_era_of_their_call_and_the_same_every_time() -> None:
     assert child == child_call_id(parent, "shop.plug", 3)
     assert is_id(child)
     assert child[:5] == parent[:5]
-    assert place_id(parent, (0, 1))[:5] == parent[:5]
+    assert node_id(parent, (0, 1))[:5] == parent[:5]
     others = {child_call_id(parent, "shop.plug", 4), child_call_id(parent, "shop.other", 3), parent}
     assert child not in others
 

@@ -1,7 +1,7 @@
 """`resident`: commands that `flowctl host` runs on a host; they print one line of JSON.
 
-An *order* (`HostConfig`) has the URLs and options for the daemons of a host. The calling flowctl
-may be of another version, so the names of the commands and their JSON keys must stay.
+The calling flowctl may be of another version, so the names of the commands and their JSON keys must
+stay.
 """
 
 from __future__ import annotations
@@ -36,9 +36,9 @@ def activate(
 
 
 @app.command(name="try")
-def try_order() -> None:
-    """Log in to the servers with the order that is on stdin."""
-    emit(json_line(host_trial.try_order(host_install.request(read_stdin(), HostConfig))))
+def try_config() -> None:
+    """Log in to the servers with the configuration that is on stdin."""
+    emit(json_line(host_trial.try_config(host_install.request(read_stdin(), HostConfig))))
 
 
 @app.command(name="look")
@@ -49,7 +49,7 @@ def look() -> None:
 
 @app.command(name="daemons")
 def daemons() -> None:
-    """Print the order of this installation with its passwords, and the added daemons."""
+    """Print the configuration of this installation with its passwords, and the added daemons."""
     emit(json_line(host_daemons.installed_daemons()))
 
 

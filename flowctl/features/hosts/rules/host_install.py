@@ -11,8 +11,7 @@ release is built beside the old one while the old workers continue:
     /opt/flowctl/certificates/          copies of the files that the URLs name
     /opt/flowctl/home/                  state of daemons that do not run under systemd
 
-An *order* (`HostConfig`) has the URLs and options for the daemons of a host. The name of a
-*release* consists of the version, a digest of its wheel, and a random suffix.
+The name of a *release* consists of the version, a digest of its wheel, and a random suffix.
 """
 
 from __future__ import annotations
@@ -34,8 +33,8 @@ LEAST = (3, 11)
 ROOT_PATH = "/opt/flowctl"
 USER_PATH = "~/.local/lib/flowctl"
 CURRENT = installed_cluster.CURRENT
-ORDER = installed_cluster.ORDER
-EARLIER_ORDER = "order.earlier.json"
+CONFIG_FILE = installed_cluster.CONFIG_FILE
+EARLIER_CONFIG_FILE = "order.earlier.json"
 HOME = "home"
 CERTIFICATES = "certificates"
 PRIVATE = "client-"
@@ -56,7 +55,7 @@ import glob, hashlib, importlib.util as u, json, os, re, socket, sys, urllib.par
 path = os.path.expanduser(sys.argv[1] or ("{ROOT_PATH}" if os.geteuid() == 0 else "{USER_PATH}"))
 path = os.path.abspath(path)
 try:
-    order = json.load(open(os.path.join(path, "{ORDER}")))
+    order = json.load(open(os.path.join(path, "{CONFIG_FILE}")))
     urls = [order.pop("state"), order.pop("broker")]
     order["database"] = re.sub(r"^[^/]*//([^/?]*@)?|(:[0-9]+)?([/?].*)?$", "", \
 urls[0]).strip("[]").lower()
@@ -94,8 +93,8 @@ LOGIN = f"""
 is() {{ if "$@"; then echo true; else echo false; fi; }}
 case $1 in "~" | "~/"*) path=$HOME${{1#?}} ;; *) path=$1 ;; esac
 if [ -z "$path" ]; then
-    own=$(is [ -e "$HOME{USER_PATH.removeprefix("~")}/{ORDER}" ])
-    needs_root=$(is [ -e "{ROOT_PATH}/{ORDER}" ])
+    own=$(is [ -e "$HOME{USER_PATH.removeprefix("~")}/{CONFIG_FILE}" ])
+    needs_root=$(is [ -e "{ROOT_PATH}/{CONFIG_FILE}" ])
 else
     while [ ! -e "$path" ]; do path=$(dirname -- "$path"); done
     own=$(is [ -w "$path" ])
@@ -137,7 +136,7 @@ class DaemonUrls(Struct, frozen=True, kw_only=True):
 
 
 class HostConfig(DaemonOptions, frozen=True, kw_only=True):
-    """An order: the options and the servers' URLs. It has passwords, so its file is private."""
+    """The options and URLs for the daemons of a host. It has passwords, so its file is private."""
 
     state: str
     broker: str
@@ -153,7 +152,7 @@ class HostConfig(DaemonOptions, frozen=True, kw_only=True):
         return bool(self.addresses)
 
     def without_owner(self) -> HostConfig:
-        """Return this order with the URLs of the agent's account in place of the owner's."""
+        """Return this configuration with the URLs of the agent's account instead of the owner's."""
         agent = self.accounts["agentd"]
         addresses = _addresses(self.state, self.broker)
         return replace(self, state=agent.state, broker=agent.broker, addresses=addresses)
@@ -174,7 +173,7 @@ class HostConfig(DaemonOptions, frozen=True, kw_only=True):
         return self.accounts.get(program, self.urls)
 
     def with_urls(self, change: Callable[[str], str]) -> HostConfig:
-        """Return this order with a function applied to each URL."""
+        """Return this configuration with a function applied to each URL."""
         accounts = {
             program: DaemonUrls(state=change(urls.state), broker=change(urls.broker))
             for program, urls in self.accounts.items()
@@ -185,7 +184,7 @@ class HostConfig(DaemonOptions, frozen=True, kw_only=True):
 
 
 class InstalledConfig(DaemonOptions, frozen=True, kw_only=True):
-    """An order as a host reports it: the URLs only as a digest, in `cluster`."""
+    """A configuration as a host reports it: the URLs only as a digest, in `cluster`."""
 
     cluster: str
     database: str = ""
@@ -236,7 +235,7 @@ class HostFacts(Struct, frozen=True, kw_only=True):
     """Whether its python can create a venv with pip."""
     release: str = ""
     """The name of the active release; empty if nothing is installed."""
-    order: InstalledConfig | None = None
+    config: InstalledConfig | None = msgspec.field(default=None, name="order")
     built: tuple[str, ...] = ()
     """The complete releases in the folder, except those of versions that did not mark them."""
     stale: tuple[str, ...] = ()

@@ -1,12 +1,10 @@
-"""Adds the accounts of a host to its order, before the host tries that.
+"""Adds the accounts of a host to its configuration, before the host tries that.
 
 A daemon gets the URLs of the owner of the tables, with a warning, if no account can be made for it.
 A daemon that has an account never returns to them.
 
-The order also has the owner's URLs for the command `flowctl` on the host. Without services, tasks
-can read them, so they are left out as soon as somebody else than the owner can deploy code.
-
-An *order* (`HostConfig`) has the URLs and options for the daemons of a host.
+The configuration also has the owner's URLs for the command `flowctl` on the host. Without services,
+tasks can read them, so they are left out as soon as somebody else than the owner can deploy code.
 """
 
 from __future__ import annotations
@@ -35,19 +33,19 @@ def try_out(
     host: HostAddress,
     facts: HostFacts,
     release: str,
-    order: HostConfig | None,
+    config: HostConfig | None,
     *,
     adds_api: bool = False,
 ) -> HostChange:
-    """Let a host log in with its accounts; without an `order`, it keeps its URLs and options.
+    """Let a host log in with its accounts; without an `config`, it keeps its URLs and options.
 
     Raises:
         FlowError: it cannot; its daemons are not affected.
     """
     command = [f"{facts.path}/{release}/bin/flowctl", "resident", "daemons"]
     installed = plans.answer(shell.run(command), InstalledDaemons)
-    requested = order or installed.required_order()
-    present = installed.order
+    requested = config or installed.required_config()
+    present = installed.config
     needed = installed.needing_accounts(requested, adds_api=adds_api)
     hides_owner = not installed.has_services and (
         requested.lacks_owner or accounts.has_developers(control)
@@ -89,7 +87,7 @@ def complete(control: Control, host: HostAddress, report: Report) -> bool:
     with host_access.connect(host, report) as shell:
         facts = examine(shell, host)
         change = try_out(control, shell, host, facts, facts.release, None)
-    if change.is_new_order or change.was_interrupted:
+    if change.is_new_config or change.was_interrupted:
         host_change.carry_out(control, change, report)
         return True
     return False

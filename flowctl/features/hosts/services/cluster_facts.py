@@ -41,5 +41,5 @@ def arriving_hosts(facts: ClusterFacts, surveyed: Mapping[str, SurveyedHost]) ->
     Their URLs do not show that: new servers may have the name of lost ones.
     """
     return [
-        name for name, host in surveyed.items() if host.order and host.hostname not in facts.agents
+        name for name, host in surveyed.items() if host.config and host.hostname not in facts.agents
     ]

@@ -2,8 +2,6 @@
 
 Tasks can read the URLs of their host's daemons, so these must not be those of the owner of the
 tables. Only a host stores the passwords of its accounts.
-
-An *order* (`HostConfig`) has the URLs and options for the daemons of a host.
 """
 
 from __future__ import annotations
@@ -60,13 +58,13 @@ def provide(
     control: Control,
     host: str,
     programs: Iterable[str],
-    order: HostConfig,
+    config: HostConfig,
     present: HostConfig | None,
 ) -> dict[str, DaemonUrls]:
-    """Return the URLs of an order with a working account for each of these daemons.
+    """Return the URLs of a configuration with a working account for each of these daemons.
 
-    Accounts keep the passwords that the host has in its `present` order, if the servers accept
-    them. Otherwise they get new ones.
+    Accounts keep the passwords that the host has in its `present` configuration, if the servers
+    accept them. Otherwise they get new ones.
 
     Raises:
         FlowError: the servers do not allow accounts, or do not answer.
@@ -81,7 +79,7 @@ def provide(
             accounts.check_changeable(control)
             with _changing:
                 urls = _set_up(control, name, ROLES[program])
-        provided[program] = _with_account(order.urls, name, urls)
+        provided[program] = _with_account(config.urls, name, urls)
     return provided
 
 

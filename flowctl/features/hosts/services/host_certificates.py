@@ -2,8 +2,6 @@
 
 The name of a copy is a digest of its content. So a new certificate changes the URLs of the host,
 and is tried, introduced and taken back like any other change of them.
-
-An *order* (`HostConfig`) has the URLs and options for the daemons of a host.
 """
 
 from __future__ import annotations
@@ -21,14 +19,14 @@ _IS_THERE = '[ ! -s "$1" ] || echo yes'
 _DIGEST = '[ ! -r "$1" ] || sha256sum < "$1"'
 
 
-def deliver(shell: Shell, facts: HostFacts, order: HostConfig) -> HostConfig:
-    """Send the files in the URLs of an order; return the order with their paths on the host.
+def deliver(shell: Shell, facts: HostFacts, config: HostConfig) -> HostConfig:
+    """Send the files in the URLs of a configuration; return a copy with their paths on the host.
 
     Raises:
         Misconfigured: a file cannot be read here.
     """
     copies = {}
-    for file in _files(order):
+    for file in _files(config):
         if _has_own(shell, facts, file):
             if not file.path.startswith(f"{facts.path}/{CERTIFICATES}/"):
                 shell.report(f"uses its own {file.path}")
@@ -37,21 +35,21 @@ def deliver(shell: Shell, facts: HostFacts, order: HostConfig) -> HostConfig:
         shell.run(["mkdir", "-p", f"{facts.path}/{CERTIFICATES}"])
         if shell.run(["sh", "-c", _IS_THERE, "sh", copies[file.path]]).split()[-1:] != ["yes"]:
             shell.send(_read(file), copies[file.path])
-    return order.with_urls(lambda url: with_files(url, copies))
+    return config.with_urls(lambda url: with_files(url, copies))
 
 
-def are_delivered(facts: HostFacts, order: HostConfig) -> bool:
-    """Return whether the daemons of a host use the files of an order, or copies of them.
+def are_delivered(facts: HostFacts, config: HostConfig) -> bool:
+    """Return whether the daemons of a host use the files of a configuration, or copies of them.
 
     Raises:
         Misconfigured: a file cannot be read here.
     """
     used = _files_in_use(facts)
-    return all(file.path in used or _copy_path(facts, file) in used for file in _files(order))
+    return all(file.path in used or _copy_path(facts, file) in used for file in _files(config))
 
 
-def _files(order: HostConfig) -> list[NamedFile]:
-    return list(dict.fromkeys([*files_in(order.state), *files_in(order.broker)]))
+def _files(config: HostConfig) -> list[NamedFile]:
+    return list(dict.fromkeys([*files_in(config.state), *files_in(config.broker)]))
 
 
 def _copy_path(facts: HostFacts, file: NamedFile) -> str:
@@ -59,7 +57,7 @@ def _copy_path(facts: HostFacts, file: NamedFile) -> str:
 
 
 def _files_in_use(facts: HostFacts) -> tuple[str, ...]:
-    return facts.order.files if facts.order else ()
+    return facts.config.files if facts.config else ()
 
 
 def _has_own(shell: Shell, facts: HostFacts, file: NamedFile) -> bool:

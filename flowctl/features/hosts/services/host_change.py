@@ -1,10 +1,9 @@
-"""Gives one host a release and an order: they are tried first, and taken back if the daemons fail.
+"""Gives one host a release and a configuration: tried first, and undone if the daemons fail.
 
-An *order* (`HostConfig`) has the URLs and options for the daemons of a host, and a *release* is one
-installed version of flowctl; `rules/host_install.py` shows their files.
+A *release* is one installed version of flowctl; `rules/host_install.py` shows their files.
 
-The earlier order stays on the host until the change is complete. So the next run knows that a
-change was interrupted, and that workers may still have the old URLs.
+The earlier configuration stays on the host until the change is complete. So the next run knows that
+a change was interrupted, and that workers may still have the old URLs.
 """
 
 from __future__ import annotations
@@ -37,37 +36,37 @@ from flowctl.services.control import Control
 
 @dataclass(frozen=True)
 class HostChange:
-    """A release that is built on a host, and an order whose URLs work there."""
+    """A release that is built on a host, and a configuration whose URLs work there."""
 
     host: HostAddress
     facts: HostFacts
     release: str
-    order: HostConfig
+    config: HostConfig
     needs_new_workers: bool
     """Whether its workers may have other URLs or another release; they outlive their agent."""
     was_interrupted: bool
     """Whether an earlier change is incomplete."""
     adds_api: bool = False
-    is_new_order: bool = True
-    """Whether the host has another order, or none."""
+    is_new_config: bool = True
+    """Whether the host has another configuration, or none."""
 
     @property
     def is_first(self) -> bool:
         """Whether the host has no daemons yet."""
-        return not (self.facts.release and self.facts.order)
+        return not (self.facts.release and self.facts.config)
 
 
 def try_out(
-    shell: Shell, host: HostAddress, facts: HostFacts, release: str, order: HostConfig
+    shell: Shell, host: HostAddress, facts: HostFacts, release: str, config: HostConfig
 ) -> HostChange:
-    """Send the certificates of an order, and let the host log in to the servers with it.
+    """Send the certificates of a configuration, and let the host log in to the servers with it.
 
     Raises:
         Refused: it cannot; its daemons are not affected.
     """
-    order = host_certificates.deliver(shell, facts, order)
+    config = host_certificates.deliver(shell, facts, config)
     command = [f"{facts.path}/{release}/bin/flowctl", "resident", "try"]
-    trial = plans.answer(shell.run_with_secrets(command, msgspec.json.encode(order)), Trial)
+    trial = plans.answer(shell.run_with_secrets(command, msgspec.json.encode(config)), Trial)
     if trial.has_new_urls:
         for file in trial.own_files:
             shell.report(f"warning: its daemons keep the URL in {file}; change that file yourself")
@@ -77,25 +76,25 @@ def try_out(
         host,
         facts,
         release,
-        order,
+        config,
         needs_new_workers,
         trial.was_interrupted,
-        is_new_order=trial.is_new_order,
+        is_new_config=trial.is_new_config,
     )
 
 
 def carry_out(control: Control, change: HostChange, report: Report) -> HostOutcome:
-    """Let the daemons and workers of a host use a release and an order.
+    """Let the daemons and workers of a host use a release and a configuration.
 
     Raises:
         FlowError: they fail; a host that had daemons has returned to its earlier state, if
             possible.
     """
-    earlier = f"{change.facts.path}/{plans.EARLIER_ORDER}"
+    earlier = f"{change.facts.path}/{plans.EARLIER_CONFIG_FILE}"
     with host_access.connect(change.host, report) as shell:
-        # After an interruption, the order to return to is the one before that change.
+        # After an interruption, the configuration to return to is the one before that change.
         if not (change.is_first or change.was_interrupted):
-            host_install.copy_order(shell, f"{change.facts.path}/{plans.ORDER}", earlier)
+            host_install.copy_config(shell, f"{change.facts.path}/{plans.CONFIG_FILE}", earlier)
         old_workers = _workers(control, change)
         try:
             began, agent = _start(control, shell, change)
@@ -114,9 +113,9 @@ def carry_out(control: Control, change: HostChange, report: Report) -> HostOutco
 
 def _start(control: Control, shell: Shell, change: HostChange) -> tuple[Resident, Agent]:
     began, agent = host_install.activate(
-        control, shell, change.facts, change.release, change.order, adds_api=change.adds_api
+        control, shell, change.facts, change.release, change.config, adds_api=change.adds_api
     )
-    if change.order.scheduler:
+    if change.config.scheduler:
         host_install.check_scheduler(shell, f"{change.facts.path}/{change.release}")
     failpoints.reach("hosts.activated")
     if change.needs_new_workers:
@@ -126,29 +125,29 @@ def _start(control: Control, shell: Shell, change: HostChange) -> tuple[Resident
 
 def _drop_unused_logins(control: Control, shell: Shell, change: HostChange) -> None:
     """Delete the accounts of removed daemons, and the passwords that only former workers needed."""
-    if change.order.accounts and change.needs_new_workers:
+    if change.config.accounts and change.needs_new_workers:
         command = [f"{change.facts.path}/{change.release}/bin/flowctl", "resident", "passwd"]
         request = PasswordRequest(step=PasswordStep.FORGET, logins={})
         shell.run_with_secrets(command, msgspec.json.encode(request))
     host_accounts.delete(
-        control, change.facts.hostname, kept=change.order.accounts, report=shell.report
+        control, change.facts.hostname, kept=change.config.accounts, report=shell.report
     )
 
 
 def _report_first_accounts(change: HostChange, began: Resident, report: Report) -> None:
     """Report whether tasks can still read the owner's URLs, when that changes."""
-    before = change.facts.order
-    if change.order.lacks_owner:
-        if change.is_new_order:
+    before = change.facts.config
+    if change.config.lacks_owner:
+        if change.is_new_config:
             report("without services it does not keep the owner's URLs; flowctl there only reads")
         if before and not before.lacks_owner:
             report("try: flowctl host passwd")
         return
-    if not change.order.accounts or (before and before.accounts):
+    if not change.config.accounts or (before and before.accounts):
         return
     if began.keeper != "systemd":
-        order = f"{change.facts.path}/{plans.ORDER}"
-        report(f"warning: without services, tasks can read the owner's URLs in {order}")
+        config = f"{change.facts.path}/{plans.CONFIG_FILE}"
+        report(f"warning: without services, tasks can read the owner's URLs in {config}")
     elif before:
         report("its daemons now have accounts; until now, tasks could read the owner's URLs")
         report("try: flowctl host passwd")
@@ -171,14 +170,16 @@ def _describe(change: HostChange, began: Resident) -> str:
 def _take_back(
     control: Control, change: HostChange, old_workers: set[int], error: FlowError, report: Report
 ) -> Refused:
-    """Let a host use its earlier release and order; return the error for the user."""
+    """Let a host use its earlier release and configuration; return the error for the user."""
     report(f"taking the change back: {error.message}")
     facts = change.facts
-    earlier = f"{facts.path}/{plans.EARLIER_ORDER}"
+    earlier = f"{facts.path}/{plans.EARLIER_CONFIG_FILE}"
     try:
         # A new connection, as the failure may be the loss of the other one.
         with host_access.connect(change.host, report) as shell:
-            host_install.copy_order(shell, earlier, f"{facts.path}/{facts.release}/{plans.ORDER}")
+            host_install.copy_config(
+                shell, earlier, f"{facts.path}/{facts.release}/{plans.CONFIG_FILE}"
+            )
             _, agent = host_install.start_release(control, shell, facts, facts.release)
             if change.needs_new_workers:
                 new_workers = _workers(control, change) - old_workers

@@ -5,10 +5,9 @@ These functions run on the host, over SSH.
 For root they are systemd services, if systemd is running. Otherwise they are background processes
 as with `flowctl up`, which only the next `flowctl host install` restarts.
 
-An *order* (`HostConfig`) has the URLs and options for the daemons of a host, and a *release* is one
-installed version of flowctl; `rules/host_install.py` shows their files. This code runs from a
-release, so `sys.prefix` is the folder of that, and its parent `place` is the folder of the
-installation.
+A *release* is one installed version of flowctl; `rules/host_install.py` shows their files. This
+code runs from a release, so `sys.prefix` is the folder of that, and its parent `place` is the
+folder of the installation.
 """
 
 from __future__ import annotations
@@ -49,8 +48,8 @@ _PROGRAMS = (*systemd_units.PROGRAMS, "api")
 _NOT_INSTALLED = "flowctl host has installed nothing here"
 _OWN_FILES = (
     host_install.CURRENT,
-    host_install.ORDER,
-    host_install.EARLIER_ORDER,
+    host_install.CONFIG_FILE,
+    host_install.EARLIER_CONFIG_FILE,
     host_install.CERTIFICATES,
 )
 
@@ -77,7 +76,7 @@ class Resident(Struct, frozen=True, kw_only=True):
 class InstalledDaemons(Struct, frozen=True, kw_only=True):
     """What decides on the accounts of this machine. It contains passwords."""
 
-    order: HostConfig | None
+    config: HostConfig | None = msgspec.field(name="order")
     added: tuple[str, ...] = ()
     """The daemons that `flowctl service install` or `--api` has added."""
     with_own_files: tuple[str, ...] = ()
@@ -85,22 +84,22 @@ class InstalledDaemons(Struct, frozen=True, kw_only=True):
     has_services: bool = True
     """Without services, tasks can read the order."""
 
-    def required_order(self) -> HostConfig:
-        """Return the order.
+    def required_config(self) -> HostConfig:
+        """Return the configuration.
 
         Raises:
             Refused: there is none.
         """
-        if self.order is None:
+        if self.config is None:
             raise Refused(_NOT_INSTALLED, remedy="flowctl host install HOST")
-        return self.order
+        return self.config
 
-    def needing_accounts(self, order: HostConfig, *, adds_api: bool) -> list[str]:
+    def needing_accounts(self, config: HostConfig, *, adds_api: bool) -> list[str]:
         """Return the daemons that get an account with a new order."""
-        ordered = {"agentd": True, "schedulerd": order.scheduler, "api": adds_api}
+        is_configured = {"agentd": True, "schedulerd": config.scheduler, "api": adds_api}
         return [
             program
-            for program, is_ordered in ordered.items()
+            for program, is_ordered in is_configured.items()
             if (is_ordered or program in self.added) and program not in self.with_own_files
         ]
 
@@ -113,7 +112,7 @@ class RemovableFiles(Struct, frozen=True, kw_only=True):
 
 
 def activate(clock: Clock, *, adds_api: bool = False) -> Resident:
-    """Activate this release, and run the daemons as configured in its order file.
+    """Activate this release, and run the daemons as configured in its configuration file.
 
     The HTTP API stays once it is installed.
 
@@ -122,36 +121,38 @@ def activate(clock: Clock, *, adds_api: bool = False) -> Resident:
     """
     release = Path(sys.prefix).resolve()
     place = release.parent
-    content = (release / host_install.ORDER).read_bytes()
-    order = decoding.decode(content, HostConfig)
-    before = _order(place)
+    content = (release / host_install.CONFIG_FILE).read_bytes()
+    config = decoding.decode(content, HostConfig)
+    before = _config(place)
     # This file remains after an interrupted activation, so that the next one restarts the daemons.
     begun = release / "begun"
     earlier = (place / host_install.CURRENT).resolve()
     renewed = earlier != release
-    changed = before != order or renewed or begun.exists()
+    changed = before != config or renewed or begun.exists()
     changed |= _install_keys(release / host_install.SECRET_KEYS, place)
     # Write the configuration before the start, so that a failed start can be inspected and
     # repeated.
     begun.touch()
     if before:
-        _pass_on_passwords(before, order, _files(order, place).passwords)
+        _pass_on_passwords(before, config, _files(config, place).passwords)
     if by_systemd():
-        host_launcher.share_order(release / host_install.ORDER)
-    (release / host_install.ORDER).replace(place / host_install.ORDER)
+        host_launcher.share_config(release / host_install.CONFIG_FILE)
+    (release / host_install.CONFIG_FILE).replace(place / host_install.CONFIG_FILE)
     _point(place / host_install.CURRENT, release)
     command = host_launcher.add_link(place, is_service=by_systemd())
     if by_systemd():
-        if before and before.scheduler and not order.scheduler:
+        if before and before.scheduler and not config.scheduler:
             systemd_units.uninstall(["schedulerd"])
-        is_restarted = _start_units(order, _services(order, place), changed=changed)
+        is_restarted = _start_units(config, _services(config, place), changed=changed)
         if adds_api:
             _add_api()
     else:
-        is_restarted = _start_processes(order, place, clock, changed=changed)
+        is_restarted = _start_processes(config, place, clock, changed=changed)
     begun.unlink()
     _prune(place, {release, earlier})
-    _prune_certificates(place, [order, before, read_order(place / host_install.EARLIER_ORDER)])
+    _prune_certificates(
+        place, [config, before, read_config(place / host_install.EARLIER_CONFIG_FILE)]
+    )
     return msgspec.structs.replace(look(), is_restarted=is_restarted, command=command)
 
 
@@ -162,7 +163,7 @@ def look() -> Resident:
         Refused: none was installed.
     """
     release = Path(sys.prefix).resolve()
-    order = _required_order(release.parent)
+    config = _required_config(release.parent)
     if by_systemd():
         unit = next(
             unit
@@ -172,7 +173,7 @@ def look() -> Resident:
         pid = unit.pid
         sentence = unit.sentence or systemd_units.last_words("agentd")
     else:
-        members = local_daemons.recorded_daemons(_settings(order, release.parent).paths)
+        members = local_daemons.recorded_daemons(_settings(config, release.parent).paths)
         agent = next((member for member in members if member.program == "agentd"), None)
         pid = agent.pid if agent and local_daemons.is_alive(agent) else 0
         sentence = local_daemons.last_words(agent) if agent else "it has never been started"
@@ -184,33 +185,33 @@ def look() -> Resident:
         release=release.name,
         pid=pid,
         sentence=sentence,
-        scheduler_error=_scheduler_error(order, release.parent) if order.scheduler else "",
+        scheduler_error=_scheduler_error(config, release.parent) if config.scheduler else "",
     )
 
 
 def installed_daemons() -> InstalledDaemons:
-    """Return the order of this machine, and what an administrator has added to it."""
+    """Return the configuration of this machine, and what an administrator has added to it."""
     place = Path(sys.prefix).resolve().parent
-    order = _order(place)
+    config = _config(place)
     if not by_systemd():
-        return InstalledDaemons(order=order, has_services=False)
-    added = set(_services(order, place) if order else ())
-    if order and order.scheduler:  # another order can remove it
+        return InstalledDaemons(config=config, has_services=False)
+    added = set(_services(config, place) if config else ())
+    if config and config.scheduler:  # another configuration can remove it
         added.remove("schedulerd")
     with_own_files = [
         program
         for program in _PROGRAMS
         if all(credentials.own_file(program, name).exists() for name in SERVERS)
     ]
-    return InstalledDaemons(order=order, added=tuple(added), with_own_files=tuple(with_own_files))
+    return InstalledDaemons(config=config, added=tuple(added), with_own_files=tuple(with_own_files))
 
 
-def _scheduler_error(order: HostConfig, place: Path) -> str:
+def _scheduler_error(config: HostConfig, place: Path) -> str:
     if by_systemd():
         name = systemd_units.unit_name("schedulerd")
         runs = any(unit.name == name and unit.active == "active" for unit in systemd_units.status())
         return "" if runs else systemd_units.last_words("schedulerd")
-    for member in local_daemons.recorded_daemons(_settings(order, place).paths):
+    for member in local_daemons.recorded_daemons(_settings(config, place).paths):
         if member.program == "schedulerd":
             return "" if local_daemons.is_alive(member) else local_daemons.last_words(member)
     return "it has never been started"
@@ -223,21 +224,21 @@ def change_passwords(request: PasswordRequest) -> PasswordAnswer:
         Refused: nothing was installed, or the step is impossible.
     """
     place = Path(sys.prefix).resolve().parent
-    order = _required_order(place)
+    config = _required_config(place)
     try:
-        files = replace(_files(order, place), used_logins=_used_logins(order, place))
+        files = replace(_files(config, place), used_logins=_used_logins(config, place))
         return host_logins.run(request, files)
     except OSError as error:
         raise Refused(f"cannot change {error.filename or place}: {error.strerror}") from error
 
 
-def _used_logins(order: HostConfig, place: Path) -> frozenset[str] | None:
+def _used_logins(config: HostConfig, place: Path) -> frozenset[str] | None:
     """Return the logins of the daemons and workers; None if they may have any."""
-    if not order.accounts or (place / host_install.EARLIER_ORDER).exists():
+    if not config.accounts or (place / host_install.EARLIER_CONFIG_FILE).exists():
         return None
-    urls = order.all_urls
+    urls = config.all_urls
     if by_systemd():
-        programs = _services(order, place)
+        programs = _services(config, place)
         files = [credentials.file_for(program, name) for program in programs for name in SERVERS]
         urls = [credentials.read_secret(file) for file in files]
     return frozenset(map(passwords.login_of, urls))
@@ -246,12 +247,12 @@ def _used_logins(order: HostConfig, place: Path) -> frozenset[str] | None:
 def halt(clock: Clock) -> None:
     """End the daemons and their workers at once: their servers are lost, so no call can end."""
     place = Path(sys.prefix).resolve().parent
-    order = _required_order(place)
+    config = _required_config(place)
     if by_systemd():
-        units = map(systemd_units.unit_name, _services(order, place))
+        units = map(systemd_units.unit_name, _services(config, place))
         systemd_units.run_as_root(["systemctl", "stop", *units])
     else:
-        paths = _settings(order, place).paths
+        paths = _settings(config, place).paths
         local_daemons.stop(paths, local_daemons.alive(paths), clock, force=True)
     for pid in _workers(place):
         kill_tree(pid, "agentd.worker")
@@ -261,19 +262,19 @@ def halt(clock: Clock) -> None:
 def leave(clock: Clock, *, purge: bool) -> RemovableFiles:
     """Stop the daemons and all their workers, and return what can be removed."""
     place = Path(sys.prefix).resolve().parent
-    order = _order(place)
+    config = _config(place)
     ours = host_launcher.find_link(place, is_service=by_systemd())
     ours += [place / name for name in _OWN_FILES]
-    if by_systemd() and order:
-        systemd_units.uninstall((*_services(order, place), systemd_units.PODMAN))
+    if by_systemd() and config:
+        systemd_units.uninstall((*_services(config, place), systemd_units.PODMAN))
         if not any(unit.installed for unit in systemd_units.status()):
             ours += [STORE / f"flowctl.{name}" for name in (*SERVERS, SECRET_KEYS)]
             ours += [
                 credentials.account_file(program, name) for program in _PROGRAMS for name in SERVERS
             ]
             ours += KEPT if purge else [_SERVICE_PASSWORDS]
-    elif order:
-        paths = _settings(order, place).paths
+    elif config:
+        paths = _settings(config, place).paths
         local_daemons.stop(paths, local_daemons.alive(paths), clock)
         ours.append(paths.passwords)
     _end_workers(place, clock)
@@ -298,26 +299,26 @@ def _install_keys(sent: Path, place: Path) -> bool:
     return len(keys) > len(known)
 
 
-def _files(order: HostConfig, place: Path) -> HostFiles:
+def _files(config: HostConfig, place: Path) -> HostFiles:
     if by_systemd():
         return HostFiles(place, _SERVICE_PASSWORDS, STORE)
-    return HostFiles(place, _settings(order, place).paths.passwords, None)
+    return HostFiles(place, _settings(config, place).paths.passwords, None)
 
 
-def _pass_on_passwords(before: HostConfig, order: HostConfig, file: Path) -> None:
+def _pass_on_passwords(before: HostConfig, config: HostConfig, file: Path) -> None:
     """Give changed passwords to the workers, which are not restarted."""
-    for old, new in zip(before.urls_of("agentd").both, order.urls_of("agentd").both, strict=True):
+    for old, new in zip(before.urls_of("agentd").both, config.urls_of("agentd").both, strict=True):
         password = passwords.password_of(new)
         is_same_user = passwords.login_of(old) == passwords.login_of(new) != ""
         if is_same_user and password != passwords.password_of(old) and file.parent.is_dir():
             passwords.replace(file, old, password)
 
 
-def _required_order(place: Path) -> HostConfig:
-    order = _order(place)
-    if order is None:
+def _required_config(place: Path) -> HostConfig:
+    config = _config(place)
+    if config is None:
         raise Refused(_NOT_INSTALLED, remedy="flowctl host install HOST")
-    return order
+    return config
 
 
 def by_systemd() -> bool:
@@ -325,47 +326,47 @@ def by_systemd() -> bool:
     return os.geteuid() == 0 and systemd_units.present()
 
 
-def _order(place: Path) -> HostConfig | None:
-    return read_order(place / host_install.ORDER)
+def _config(place: Path) -> HostConfig | None:
+    return read_config(place / host_install.CONFIG_FILE)
 
 
-def read_order(file: Path) -> HostConfig | None:
-    """Return the order in a file; None if it is missing or damaged."""
+def read_config(file: Path) -> HostConfig | None:
+    """Return the configuration in a file; None if it is missing or damaged."""
     try:
         return decoding.decode(file.read_bytes(), HostConfig)
     except (OSError, msgspec.MsgspecError):
         return None
 
 
-def _services(order: HostConfig, place: Path) -> list[str]:
+def _services(config: HostConfig, place: Path) -> list[str]:
     """Return the daemons of this installation, also those that `service install` has added."""
-    ordered = {"agentd": True, "schedulerd": order.scheduler, "api": False}
+    is_configured = {"agentd": True, "schedulerd": config.scheduler, "api": False}
     return [
         program
-        for program, is_ordered in ordered.items()
+        for program, is_ordered in is_configured.items()
         if is_ordered or systemd_units.installed_command(program).startswith(f"{place}/")
     ]
 
 
-def _start_units(order: HostConfig, programs: list[str], *, changed: bool) -> bool:
+def _start_units(config: HostConfig, programs: list[str], *, changed: bool) -> bool:
     STORE.mkdir(mode=0o700, parents=True, exist_ok=True)
-    for name, url in (("state", order.state), ("broker", order.broker)):
+    for name, url in (("state", config.state), ("broker", config.broker)):
         write_atomically(STORE / f"flowctl.{name}", url.encode())
-    _write_accounts(order)
+    _write_accounts(config)
     states = {unit.name: unit.active for unit in systemd_units.status()}
-    # `enable --now` would only wait for a daemon that is starting with the earlier order.
+    # `enable --now` would only wait for a daemon that is starting with the earlier configuration.
     ran = [name for name, state in states.items() if state in ("active", "activating")]
     for program in programs:
         is_replaced = changed and systemd_units.unit_name(program) in ran
-        systemd_units.install([program], options=host_install.options(order), restarts=is_replaced)
+        systemd_units.install([program], options=host_install.options(config), restarts=is_replaced)
     return changed or states[systemd_units.unit_name("agentd")] != "active"
 
 
-def _write_accounts(order: HostConfig) -> None:
+def _write_accounts(config: HostConfig) -> None:
     for program in _PROGRAMS:
-        for name, url in zip(SERVERS, order.urls_of(program).both, strict=True):
+        for name, url in zip(SERVERS, config.urls_of(program).both, strict=True):
             file = credentials.account_file(program, name)
-            if program in order.accounts:
+            if program in config.accounts:
                 write_atomically(file, url.encode())
             else:
                 file.unlink(missing_ok=True)
@@ -385,8 +386,8 @@ def _add_api() -> None:
         raise
 
 
-def _start_processes(order: HostConfig, place: Path, clock: Clock, *, changed: bool) -> bool:
-    settings = _settings(order, place)
+def _start_processes(config: HostConfig, place: Path, clock: Clock, *, changed: bool) -> bool:
+    settings = _settings(config, place)
     running = local_daemons.alive(settings.paths)
     if (
         running
@@ -395,11 +396,11 @@ def _start_processes(order: HostConfig, place: Path, clock: Clock, *, changed: b
     ):
         return False
     local_daemons.stop(settings.paths, running, clock)
-    scheduler = order.urls_of("schedulerd")
+    scheduler = config.urls_of("schedulerd")
     request = local_daemons.StartRequest(
         agents=(settings.agent,),
-        options=host_install.options(order),
-        scheduler=order.scheduler,
+        options=host_install.options(config),
+        scheduler=config.scheduler,
         scheduler_environment={
             "FLOWCTL_STATE": scheduler.state,
             "FLOWCTL_BROKER": scheduler.broker,
@@ -409,9 +410,9 @@ def _start_processes(order: HostConfig, place: Path, clock: Clock, *, changed: b
     return True
 
 
-def _settings(order: HostConfig, place: Path) -> Settings:
+def _settings(config: HostConfig, place: Path) -> Settings:
     """Return the settings of an agent that is no service."""
-    urls = order.urls_of("agentd")
+    urls = config.urls_of("agentd")
     plain = {name: text for name, text in os.environ.items() if not name.startswith("FLOWCTL_")}
     return load(
         plain
@@ -442,9 +443,9 @@ def _prune(place: Path, kept: set[Path]) -> None:
             shutil.rmtree(path)
 
 
-def _prune_certificates(place: Path, orders: list[HostConfig | None]) -> None:
-    """Remove the copies of certificates that none of these orders names."""
-    urls = [url for order in orders if order for url in (order.state, order.broker)]
+def _prune_certificates(place: Path, configs: list[HostConfig | None]) -> None:
+    """Remove the copies of certificates that none of these configurations names."""
+    urls = [url for config in configs if config for url in (config.state, config.broker)]
     named = {Path(file.path).name for url in urls for file in files_in(url)}
     for copy in (place / host_install.CERTIFICATES).glob("*.pem"):
         if copy.name not in named:

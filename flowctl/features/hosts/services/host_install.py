@@ -2,9 +2,8 @@
 
 `rules.host_install` decides on the steps; they are executed here, on several hosts in parallel.
 
-An *order* (`HostConfig`) has the URLs and options for the daemons of a host, and a *release* is one
-installed version of flowctl; `rules/host_install.py` shows their files. `flowctl resident` runs the
-functions of `host_daemons.py` on the host.
+A *release* is one installed version of flowctl; `rules/host_install.py` shows their files.
+`flowctl resident` runs the functions of `host_daemons.py` on the host.
 """
 
 from __future__ import annotations
@@ -219,28 +218,28 @@ def activate(
     shell: Shell,
     facts: HostFacts,
     release: str,
-    order: HostConfig | None = None,
+    config: HostConfig | None = None,
     *,
     adds_api: bool = False,
 ) -> tuple[Resident, Agent]:
     """Let the daemons of a host run an installed release, and wait until its agent has registered.
 
-    Without an order, the host keeps its URLs and options.
+    Without a configuration, the host keeps its URLs and options.
 
     Raises:
         Refused: a daemon cannot be started.
         TimedOut: the agent did not register in time.
     """
-    file = f"{facts.path}/{release}/{host_install.ORDER}"
-    if order is None:
-        copy_order(shell, f"{facts.path}/{host_install.ORDER}", file)
+    file = f"{facts.path}/{release}/{host_install.CONFIG_FILE}"
+    if config is None:
+        copy_config(shell, f"{facts.path}/{host_install.CONFIG_FILE}", file)
     else:
-        shell.send(msgspec.json.encode(order), file)
+        shell.send(msgspec.json.encode(config), file)
     return start_release(control, shell, facts, release, adds_api=adds_api)
 
 
-def copy_order(shell: Shell, source: str, target: str) -> None:
-    """Copy an order file on a host, in one step and readable by its owner only."""
+def copy_config(shell: Shell, source: str, target: str) -> None:
+    """Copy a configuration file on a host, in one step and readable by its owner only."""
     script = 'umask 077; cat -- "$1" > "$2.new" && mv -f -- "$2.new" "$2"'
     shell.run(["sh", "-c", script, "sh", source, target])
 
@@ -248,7 +247,7 @@ def copy_order(shell: Shell, source: str, target: str) -> None:
 def start_release(
     control: Control, shell: Shell, facts: HostFacts, release: str, *, adds_api: bool = False
 ) -> tuple[Resident, Agent]:
-    """Activate a release whose folder contains an order; raises as `activate` does."""
+    """Activate a release whose folder contains a configuration; raises as `activate` does."""
     folder = f"{facts.path}/{release}"
     fleet.recall_agents(control, [facts.hostname])
     activate = [f"{folder}/bin/flowctl", "resident", "settle", *(["--api"] if adds_api else [])]
@@ -332,13 +331,13 @@ def check_same(control: Control, shell: Shell, host: HostAddress, facts: HostFac
         NotFound: it has none.
         Refused: it belongs to another cluster.
     """
-    if not facts.release or facts.order is None:
+    if not facts.release or facts.config is None:
         raise NotFound(
             "flowctl",
             f"{host.name}:{facts.path}",
             remedy=f"flowctl host install {host.address}",
         )
-    if facts.order.has_urls(control.settings.state, control.settings.broker):
+    if facts.config.has_urls(control.settings.state, control.settings.broker):
         return
     there = look(shell, f"{facts.path}/{host_install.CURRENT}")
     agent = control.store.hosts.agents().get(there.agent)

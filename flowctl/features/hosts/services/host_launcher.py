@@ -40,8 +40,8 @@ def find_link(place: Path, *, is_service: bool) -> list[Path]:
     return [link] if link and _is_ours(link, place) else []
 
 
-def share_order(order: Path) -> None:
-    """Let the group of administrators read an order file, and add the login that used sudo to it.
+def share_config(config: Path) -> None:
+    """Let the group of administrators read a configuration file; add the login that used sudo.
 
     That login also owns the file, because its open sessions do not get the new group.
     """
@@ -52,8 +52,8 @@ def share_order(order: Path) -> None:
     login = os.environ.get("SUDO_USER", "root")
     if login != "root" and login not in grp.getgrnam(GROUP).gr_mem:
         systemd_units.run_as_root(["gpasswd", "--add", login, GROUP])
-    shutil.chown(order, login, GROUP)
-    order.chmod(0o440)
+    shutil.chown(config, login, GROUP)
+    config.chmod(0o440)
 
 
 def _program(place: Path) -> Path:

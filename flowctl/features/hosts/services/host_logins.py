@@ -1,10 +1,10 @@
 """The steps of `flowctl host passwd` that run on a host, over SSH. No process is restarted.
 
-The URLs in `order.json` and in the credential files are for daemons that start later. Running ones,
-and their workers, read `flowctl.base.config.passwords`.
+The URLs in `config.json` and in the credential files are for daemons that start later. Running
+ones, and their workers, read `flowctl.base.config.passwords`.
 
-A *login* is a user at a server, such as `amqp://me@mq:5672`. The *order* is the content of
-`order.json`.
+A *login* is a user at a server, such as `amqp://me@mq:5672`. The *configuration* is the content of
+`config.json`.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from flowctl.base.config import passwords
 from flowctl.base.config.credentials import SERVERS, read_secret
 from flowctl.base.system.files import open_atomically
 from flowctl.errors import Refused
-from flowctl.features.hosts.rules.host_install import ORDER, HostConfig
+from flowctl.features.hosts.rules.host_install import CONFIG_FILE, HostConfig
 
 
 class PasswordStep(StrEnum):
@@ -81,9 +81,9 @@ def run(request: PasswordRequest, files: HostFiles) -> PasswordAnswer:
         Refused: a process of this host would be locked out.
         Unavailable: a server does not accept its new password.
     """
-    order = decoding.decode((files.place / ORDER).read_bytes(), HostConfig)
+    config = decoding.decode((files.place / CONFIG_FILE).read_bytes(), HostConfig)
     stored = {file: read_secret(file) for file in _credential_files(files)}
-    urls = _with_logins([*order.all_urls, *stored.values()], request, files)
+    urls = _with_logins([*config.all_urls, *stored.values()], request, files)
     new = {url: request.logins[passwords.login_of(url)] for url in urls}
     if request.step is PasswordStep.OFFER:
         for url, password in new.items():
@@ -94,7 +94,7 @@ def run(request: PasswordRequest, files: HostFiles) -> PasswordAnswer:
             log_in(passwords.with_password(url, password))
             if files.is_used(url):
                 passwords.replace(files.passwords, url, password)
-        _store(order, stored, {url: passwords.with_password(url, new[url]) for url in new}, files)
+        _store(config, stored, {url: passwords.with_password(url, new[url]) for url in new}, files)
     is_last = request.step in (PasswordStep.FINISH, PasswordStep.FORGET)
     if is_last and files.used_logins is not None:
         passwords.keep_only(files.passwords, files.used_logins)
@@ -166,11 +166,11 @@ def _with_logins(urls: list[str], request: PasswordRequest, files: HostFiles) ->
 
 
 def _store(
-    order: HostConfig, stored: dict[Path, str], new: dict[str, str], files: HostFiles
+    config: HostConfig, stored: dict[Path, str], new: dict[str, str], files: HostFiles
 ) -> None:
     """Replace URLs in the files from which daemons start."""
     for file, url in stored.items():
         if url in new:
             rewrite(file, f"{new[url]}\n")
-    changed = order.with_urls(lambda url: new.get(url, url))
-    rewrite(files.place / ORDER, msgspec.json.encode(changed).decode())
+    changed = config.with_urls(lambda url: new.get(url, url))
+    rewrite(files.place / CONFIG_FILE, msgspec.json.encode(changed).decode())

@@ -39,7 +39,7 @@ def remove(control: Control, host: HostAddress, report: Report, *, purge: bool) 
             _delete(shell, facts, facts.built[-1], purge=purge)
             return HostOutcome(host.name, "removed")
         host_install.check_installed(host, facts)
-        if facts.order:
+        if facts.config:
             host_install.check_same(control, shell, host, facts)
         there = host_install.look(shell, f"{facts.path}/{plans.CURRENT}")
         if there.pid:
@@ -48,7 +48,7 @@ def remove(control: Control, host: HostAddress, report: Report, *, purge: bool) 
             shell.run(["sh", "-c", backup_timer.REMOVE], timeout=LONG)
             report("warning: no host makes backups now; flowctl status shows how to choose one")
         _delete(shell, facts, plans.CURRENT, purge=purge)
-    if facts.order and facts.order.scheduler:
+    if facts.config and facts.config.scheduler:
         _warn_of_few_schedulers(control, there.agent, report)
     reason = ""
     try:

@@ -1,7 +1,6 @@
 """Examines a host before an installation, and describes what that will change. Only reads.
 
-An *order* (`HostConfig`) has the URLs and options for the daemons of a host, and a *release* is one
-installed version of flowctl; `rules/host_install.py` shows their files.
+A *release* is one installed version of flowctl; `rules/host_install.py` shows their files.
 """
 
 from __future__ import annotations
@@ -38,9 +37,9 @@ class SurveyedHost:
     """Why it has no services, although it has systemd."""
 
     @property
-    def order(self) -> InstalledConfig | None:
+    def config(self) -> InstalledConfig | None:
         """The options of its daemons; None if it has none."""
-        return self.facts.order if self.facts and self.facts.release else None
+        return self.facts.config if self.facts and self.facts.release else None
 
 
 def survey(host: HostAddress, report: Report) -> SurveyedHost:
@@ -72,43 +71,43 @@ def check_services(surveyed: SurveyedHost, purpose: str) -> None:
         )
 
 
-def describe(surveyed: SurveyedHost, order: HostConfig, package: str) -> Iterator[str]:
-    """Yield the changes that give a host this order and the release of this wheel."""
+def describe(surveyed: SurveyedHost, config: HostConfig, package: str) -> Iterator[str]:
+    """Yield the changes that give a host this configuration and the release of this wheel."""
     facts = surveyed.facts
     if facts is None:
         yield "install python3"
-    before = surveyed.order
+    before = surveyed.config
     if facts is None or before is None:
-        daemons = "an agent and a scheduler" if order.scheduler else "an agent"
+        daemons = "an agent and a scheduler" if config.scheduler else "an agent"
         kind = "under systemd" if surveyed.has_services else "in the background"
         place = f" in {facts.path}" if facts else ""
         yield f"install flowctl{place}, and run {daemons} {kind}"
         # The lines below name what differs from the defaults; the scheduler is named already.
-        before = InstalledConfig(cluster="", scheduler=order.scheduler)
+        before = InstalledConfig(cluster="", scheduler=config.scheduler)
     elif facts.release in facts.stale:
         yield f"build {package} for its new Python"
     elif not plans.same_release(facts.release, package):
         yield f"replace {facts.release} by {package}, then its workers"
-    if facts and surveyed.order and order.state and has_other_urls(facts, order):
+    if facts and surveyed.config and config.state and has_other_urls(facts, config):
         yield "try the new URLs and certificates, then give them to its daemons and workers"
-    if surveyed.order and not surveyed.order.accounts:
+    if surveyed.config and not surveyed.config.accounts:
         yield "give accounts to the daemons that have the owner's URLs, if the servers allow it"
-    yield from _changed_options(before, order)
+    yield from _changed_options(before, config)
 
 
-def _changed_options(before: InstalledConfig, order: HostConfig) -> Iterator[str]:
-    if order.slots != before.slots:
-        yield f"set its slots to {order.slots or 'one per core'}"
-    if order.labels != before.labels:
-        yield f"set its labels to {', '.join(order.labels)}"
-    if order.scheduler != before.scheduler:
-        yield "add a scheduler" if order.scheduler else "remove its scheduler"
+def _changed_options(before: InstalledConfig, config: HostConfig) -> Iterator[str]:
+    if config.slots != before.slots:
+        yield f"set its slots to {config.slots or 'one per core'}"
+    if config.labels != before.labels:
+        yield f"set its labels to {', '.join(config.labels)}"
+    if config.scheduler != before.scheduler:
+        yield "add a scheduler" if config.scheduler else "remove its scheduler"
 
 
-def has_other_urls(facts: HostFacts, order: HostConfig) -> bool:
+def has_other_urls(facts: HostFacts, config: HostConfig) -> bool:
     """Return whether the daemons of a host have other URLs or certificates than an order."""
-    is_same = facts.order is not None and facts.order.has_urls(order.state, order.broker)
-    return not (is_same and host_certificates.are_delivered(facts, order))
+    is_same = facts.config is not None and facts.config.has_urls(config.state, config.broker)
+    return not (is_same and host_certificates.are_delivered(facts, config))
 
 
 def warnings(surveyed: SurveyedHost) -> Iterator[str]:

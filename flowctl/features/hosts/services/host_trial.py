@@ -1,8 +1,6 @@
-"""Tries the URLs of an order on this machine, before any daemon gets them.
+"""Tries the URLs of a configuration on this machine, before any daemon gets them.
 
 It runs on the host, over SSH.
-
-An *order* (`HostConfig`) has the URLs and options for the daemons of a host.
 """
 
 from __future__ import annotations
@@ -13,7 +11,7 @@ import shutil
 import sys
 from pathlib import Path
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from flowctl.base.config import passwords
 from flowctl.base.config.credentials import SERVERS, STORE
@@ -24,7 +22,7 @@ from flowctl.features.hosts.services import host_daemons, host_logins, systemd_u
 
 
 class Trial(Struct, frozen=True, kw_only=True):
-    """What an order, whose URLs work, means for the host."""
+    """What a configuration, whose URLs work, means for the host."""
 
     has_new_urls: bool
     """Whether the daemons have other URLs; new passwords do not count, as workers read them."""
@@ -32,32 +30,32 @@ class Trial(Struct, frozen=True, kw_only=True):
     """Whether an earlier change is incomplete."""
     own_files: tuple[str, ...] = ()
     """Credential files of single daemons, which keep their URLs."""
-    is_new_order: bool = True
+    is_new_config: bool = field(default=True, name="is_new_order")
 
 
-def try_order(order: HostConfig) -> Trial:
+def try_config(config: HostConfig) -> Trial:
     """Log in to both servers as the daemons will; under systemd, this process becomes their user.
 
     Raises:
         Refused: a login fails.
     """
     place = Path(sys.prefix).resolve().parent
-    before = host_daemons.read_order(place / host_install.ORDER)
-    has_new_urls = before is not None and _addresses(before) != _addresses(order)
-    was_interrupted = (place / host_install.EARLIER_ORDER).exists()
+    before = host_daemons.read_config(place / host_install.CONFIG_FILE)
+    has_new_urls = before is not None and _addresses(before) != _addresses(config)
+    was_interrupted = (place / host_install.EARLIER_CONFIG_FILE).exists()
     own_files: list[Path] = []
     if host_daemons.by_systemd():
         own_files = [file for name in SERVERS for file in sorted(STORE.glob(f"flowctl-*.{name}"))]
         systemd_units.make_user()
         _share_certificates(place / host_install.CERTIFICATES)
         _become_service_user()
-    for urls in dict.fromkeys((order.urls, *order.accounts.values())):
+    for urls in dict.fromkeys((config.urls, *config.accounts.values())):
         _log_in(urls)
     return Trial(
         has_new_urls=has_new_urls,
         was_interrupted=was_interrupted,
         own_files=tuple(map(str, own_files)),
-        is_new_order=before != order,
+        is_new_config=before != config,
     )
 
 
@@ -71,8 +69,8 @@ def _log_in(urls: DaemonUrls) -> None:
             ) from error
 
 
-def _addresses(order: HostConfig) -> list[str]:
-    return [passwords.with_password(url, "") for url in order.urls_of("agentd").both]
+def _addresses(config: HostConfig) -> list[str]:
+    return [passwords.with_password(url, "") for url in config.urls_of("agentd").both]
 
 
 def _share_certificates(folder: Path) -> None:

@@ -170,7 +170,7 @@ class Upgrade:
         with connect(host, self._reporter(host)) as shell:
             facts = host_install.examine(shell, host)
             host_install.check_same(self._control, shell, host, facts)
-            has_scheduler = bool(facts.order and facts.order.scheduler)
+            has_scheduler = bool(facts.config and facts.config.scheduler)
             obstacle = self._find_obstacle(shell, host, facts, schema)
             release = host_install.prepare(shell, facts, host, self._sent)
         self._prepared[host.name] = PreparedHost(host, facts, release, has_scheduler, obstacle)

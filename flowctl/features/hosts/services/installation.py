@@ -1,16 +1,15 @@
-"""`flowctl host install` on several hosts, in an order that cannot cut the cluster off.
+"""`flowctl host install` on several hosts, in a sequence that cannot cut the cluster off.
 
 1. All hosts are surveyed; the user sees the plan.
 2. They get Python, the release and their accounts, and try the URLs. Nothing that runs is affected.
 3. New hosts start, and options change, on all hosts at once.
 4. Hosts whose workers must be replaced follow one after the other, those with a scheduler last.
-   None does if one of them cannot use the new URLs, and the first failure leaves the remaining
-   ones as they are.
+   None does if one of them cannot use the new URLs, and the first failure leaves the remaining ones
+   as they are.
 
 Every step can be repeated.
 
-An *order* (`HostConfig`) has the URLs and options for the daemons of a host, and a *release* is one
-installed version of flowctl; `rules/host_install.py` shows their files.
+A *release* is one installed version of flowctl; `rules/host_install.py` shows their files.
 """
 
 from __future__ import annotations
@@ -123,20 +122,20 @@ class Installation:
         """Give new hosts the schedulers that the cluster lacks; `others` are agents with one."""
         hosts = self.surveyed.values()
         elsewhere = set(others) - {host.hostname for host in hosts}
-        present = len(elsewhere) + sum(1 for host in hosts if host.order and host.order.scheduler)
+        present = len(elsewhere) + sum(1 for host in hosts if host.config and host.config.scheduler)
         self._new_schedulers = plans.choose_schedulers(self.scheduler_candidates(), present)
 
     def scheduler_candidates(self) -> list[str]:
         """Return the names of the new hosts, unless the user has decided on their schedulers."""
         if self._requested.scheduler is not None:
             return []
-        return [host.name for host in self._pending() if self.surveyed[host.name].order is None]
+        return [host.name for host in self._pending() if self.surveyed[host.name].config is None]
 
     def plan(self, state: str, broker: str) -> Iterator[tuple[str, str]]:
         """Yield each change with the name of its host; URLs that are not known yet are empty."""
         for name, surveyed in self.surveyed.items():
-            order = self._order(surveyed, state, broker)
-            for line in host_survey.describe(surveyed, order, self._wheels.own.name):
+            config = self._config(surveyed, state, broker)
+            for line in host_survey.describe(surveyed, config, self._wheels.own.name):
                 yield name, line
             if name in self._api:
                 yield name, "run the HTTP API on 127.0.0.1:8080"
@@ -177,7 +176,7 @@ class Installation:
                 shell.run([f"{facts.path}/{release}/bin/flowctl", "resident", "halt"], timeout=LONG)
             self._halted.add(host.name)
 
-        self._on_each([host for host in self._pending() if self.surveyed[host.name].order], halt)
+        self._on_each([host for host in self._pending() if self.surveyed[host.name].config], halt)
 
     def run(self, control: Control, ended: Callable[[str], None]) -> None:
         """Let the hosts serve this cluster.
@@ -192,7 +191,7 @@ class Installation:
         harmless = [change.host for change in changes if not change.needs_new_workers]
         self._on_each(harmless, partial(self._carry_out, control), ended)
         others = [change for change in changes if change.needs_new_workers]
-        for change in sorted(others, key=lambda change: change.order.scheduler):
+        for change in sorted(others, key=lambda change: change.config.scheduler):
             self._carry_out_alone(control, change)
             ended(change.host.name)
         self._outcomes = {
@@ -209,18 +208,24 @@ class Installation:
 
     def _try_out(self, control: Control, host: HostAddress, report: Report) -> None:
         surveyed = self.surveyed[host.name]
-        order = self._order(surveyed, control.settings.state, control.settings.broker)
+        config = self._config(surveyed, control.settings.state, control.settings.broker)
         with host_access.connect(host, report) as shell:
             facts = host_install.examine(shell, host)
             host_install.check_name(facts, fleet.agents(control))
             try:
-                with addresses.installing(control, self._record(host, order), is_last=False):
+                with addresses.installing(control, self._record(host, config), is_last=False):
                     release = host_install.prepare(shell, facts, host, self._wheels)
                     change = account_change.try_out(
-                        control, shell, host, facts, release, order, adds_api=host.name in self._api
+                        control,
+                        shell,
+                        host,
+                        facts,
+                        release,
+                        config,
+                        adds_api=host.name in self._api,
                     )
             except FlowError:
-                if surveyed.order and host_survey.has_other_urls(facts, order):
+                if surveyed.config and host_survey.has_other_urls(facts, config):
                     self._obstacle = host.name
                 raise
         if host.name in self._halted:
@@ -229,14 +234,14 @@ class Installation:
 
     def _carry_out(self, control: Control, host: HostAddress, report: Report) -> None:
         change = self._changes[host.name]
-        with addresses.installing(control, self._record(host, change.order)):
+        with addresses.installing(control, self._record(host, change.config)):
             self._outcomes[host.name] = host_change.carry_out(control, change, report)
 
-    def _record(self, host: HostAddress, order: HostConfig) -> HostAddress:
+    def _record(self, host: HostAddress, config: HostConfig) -> HostAddress:
         """Return a host as the list of the cluster contains it."""
         surveyed = self.surveyed[host.name]
-        roles = [SCHEDULER] if order.scheduler else []
-        if not (surveyed.has_services or order.lacks_owner):
+        roles = [SCHEDULER] if config.scheduler else []
+        if not (surveyed.has_services or config.lacks_owner):
             roles.append(OWNER)
         return structs.replace(host, agent=surveyed.hostname, roles=tuple(roles))
 
@@ -251,11 +256,11 @@ class Installation:
         if self._outcomes[name].error:
             self._obstacle = name
 
-    def _order(self, surveyed: SurveyedHost, state: str, broker: str) -> HostConfig:
+    def _config(self, surveyed: SurveyedHost, state: str, broker: str) -> HostConfig:
         requested = self._options.get(surveyed.host.name, self._requested)
         if surveyed.host.name in self._new_schedulers:
             requested = structs.replace(requested, scheduler=True)
-        known = surveyed.facts.order if surveyed.facts else None
+        known = surveyed.facts.config if surveyed.facts else None
         return plans.merge_config(known, requested, state=state, broker=broker)
 
     def _pending(self) -> list[HostAddress]:

@@ -15,7 +15,7 @@ from flowctl.base.text.formatting import NOTHING, age, one_line, printable
 from flowctl.model.addresses import address_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.causes import Explanation
-from flowctl.model.calls.error_places import place_of
+from flowctl.model.calls.error_locations import location_of
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.runs import replayed_text
 from flowctl.model.calls.tags import Tag, tags_text
@@ -77,7 +77,7 @@ def failures(
 
 def latest_lines(call: Call, given: Value | None, tags: Sequence[Tag]) -> list[Line]:
     """Return the latest call of an error: its run, exception, place and input."""
-    place = place_of(call.failure.traceback) if call.failure else ""
+    place = location_of(call.failure.traceback) if call.failure else ""
     return [
         line(
             (f"latest call {call.id[:12]}", Tone.TITLE),

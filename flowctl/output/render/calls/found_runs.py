@@ -11,13 +11,13 @@ from datetime import datetime
 
 from flowctl.base.text.formatting import NOTHING, age, one_line, printable
 from flowctl.model.calls.runs import RunStatus
-from flowctl.model.calls.tags import FoundRun, RunPlace, tags_text
+from flowctl.model.calls.tags import FoundRun, RunLocation, tags_text
 from flowctl.output.render.basics.table import Field, Table, attributes, build
 
 _PLACES = 3
 
 
-def _where(places: Sequence[RunPlace], _now: datetime) -> str:
+def _where(places: Sequence[RunLocation], _now: datetime) -> str:
     """Return the first places; calls with the same status at one socket are counted."""
     counts = Counter((place.status, place.socket) for place in places)
     # Reversed, so that the first call of each status and socket gives the detail.

@@ -186,13 +186,13 @@ def node_sheet(node: Node, own: Sequence[Agent], now: datetime) -> Sheet:
 
 def agent_sheet(
     agent: Agent,
-    claims: Sequence[Deployment],
+    agent_deployments: Sequence[Deployment],
     own: Sequence[Worker],
     now: datetime,
     unreserved: Mapping[str, Offer] | None = None,
 ) -> Sheet:
     """Return everything about one agent."""
-    tables = [("Deployments", deployments(claims, now)), ("Workers", workers(own, now))]
+    tables = [("Deployments", deployments(agent_deployments, now)), ("Workers", workers(own, now))]
     if extensions := agent.resources.extensions:
         tables.append(("Extensions", build("extensions", EXTENSIONS, extensions, now)))
     return _sheet("agent", _agent_fields(unreserved), agent, now, *tables)

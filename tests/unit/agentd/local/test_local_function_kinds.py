@@ -10,7 +10,7 @@ import anyio
 import pytest
 
 from flowctl import App, CallFailed, Context, Fail, Failure, LocalFlow, Retry
-from flowctl.model.calls.error_places import place_of
+from flowctl.model.calls.error_locations import location_of
 from tests.function_kinds import CASES, CODE, FUNCTIONS, is_locked
 
 
@@ -37,7 +37,7 @@ def test_an_exception_decides_the_retry_and_releases_the_locals(kind: str, tmp_p
             assert call.failure
             assert (call.failure.type, call.failure.message) == (case.type, case.message)
             assert call.attempt == 1 + case.is_retried, name
-            assert place_of(call.failure.traceback).partition(",")[0].endswith(case.place)
+            assert location_of(call.failure.traceback).partition(",")[0].endswith(case.place)
 
 
 app = App("groups")

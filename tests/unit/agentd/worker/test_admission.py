@@ -14,7 +14,7 @@ from agentd.worker.call.routing import MAX_HOPS
 from agentd.worker.intake.admission import Admission, Decisions
 from flowctl.base.clock import SystemClock
 from flowctl.model.calls.canvas import BOUND
-from flowctl.model.calls.held_calls import Place
+from flowctl.model.calls.held_calls import LimitPlace
 from flowctl.model.calls.pointers import Pointer
 from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.ids import alone
@@ -232,7 +232,7 @@ def limit_to_one_a_minute(admission: Admission, owner: str) -> None:
 def taken(call_id: str, at: float) -> ActiveCall:
     """Return a held call whose turn has come."""
     call = new(call_id)
-    call.place = Place(call.route.socket.queue, 1, "lease")
+    call.place = LimitPlace(call.route.socket.queue, 1, "lease")
     call.delivered = at
     return call
 

@@ -14,7 +14,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd, route_outcome
 from agentd.worker.executors.batch_manager import BatchManager
 from agentd.worker.intake.prefetch import MeanDuration
-from flowctl.model.calls.error_places import place_of
+from flowctl.model.calls.error_locations import location_of
 from flowctl.model.networks.limits import Retry
 from flowctl.model.states import CallStatus
 from tests import executor_harness
@@ -77,7 +77,7 @@ def test_an_exception_decides_the_retry_and_releases_the_locals(stand: Stand, ca
     failure = outcome.failure
     assert failure
     assert (failure.type, failure.message) == (case.type, case.message)
-    assert place_of(failure.traceback).partition(",")[0].endswith(case.place)
+    assert location_of(failure.traceback).partition(",")[0].endswith(case.place)
     assert not is_locked(stand.folder / "lock")
     finished = route_outcome(call.route, call.message, outcome, NOW, 0.0)
     assert (finished.call.status is CallStatus.RETRYING) == case.is_retried
@@ -102,7 +102,7 @@ def test_an_interrupted_call_cleans_up_and_names_its_line(stand: Stand, reason: 
     stand.until((stand.folder / "clean").exists)
     stand.until(lambda: not is_locked(stand.folder / "lock"))
     if reason == "timeout":
-        assert place_of(failure.traceback).startswith("<code of processor_code>")
+        assert location_of(failure.traceback).startswith("<code of processor_code>")
 
 
 BACKGROUND = """

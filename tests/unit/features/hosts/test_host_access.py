@@ -97,8 +97,8 @@ def test_a_host_that_cannot_get_python_is_refused(
 
 
 def facts(place: Path, *files: str) -> HostFacts:
-    order = InstalledConfig(cluster="", files=files)
-    return HostFacts(python=(3, 11, 2), path=str(place), hostname="h1", pip=True, order=order)
+    config = InstalledConfig(cluster="", files=files)
+    return HostFacts(python=(3, 11, 2), path=str(place), hostname="h1", pip=True, config=config)
 
 
 @pytest.mark.slow
@@ -107,29 +107,29 @@ def test_the_files_in_urls_reach_the_host_and_new_content_changes_its_urls(tmp_p
     authority, key = tmp_path / "a b.pem", tmp_path / "key.pem"
     authority.write_text("authority")
     key.write_text("key")
-    order = HostConfig(
+    config = HostConfig(
         state=f"postgresql://db/x?sslrootcert={tmp_path}/a%20b.pem&sslkey={key}",
         broker=f"amqps://mq/?cacertfile={tmp_path}/a+b.pem&heartbeat=5",
     )
-    sent = host_certificates.deliver(shell, found, order)
+    sent = host_certificates.deliver(shell, found, config)
     copies = {file.read_text(): file for file in (tmp_path / "place/certificates").iterdir()}
     assert sent == HostConfig(
         state=f"postgresql://db/x?sslrootcert={copies['authority']}&sslkey={copies['key']}",
         broker=f"amqps://mq/?cacertfile={copies['authority']}&heartbeat=5",
     )
     assert copies["key"].stat().st_mode & 0o077 == 0
-    assert cluster(sent.state, sent.broker) == cluster(order.state, order.broker)
+    assert cluster(sent.state, sent.broker) == cluster(config.state, config.broker)
 
     found = facts(tmp_path / "place", *map(str, copies.values()))
-    assert host_certificates.are_delivered(found, order)
+    assert host_certificates.are_delivered(found, config)
     authority.write_text("another authority")
-    assert not host_certificates.are_delivered(found, order)
-    assert host_certificates.deliver(shell, found, order).broker != sent.broker
+    assert not host_certificates.are_delivered(found, config)
+    assert host_certificates.deliver(shell, found, config).broker != sent.broker
 
 
 def test_a_host_keeps_the_files_that_it_uses_and_its_own_identity(tmp_path: Path) -> None:
     (tmp_path / "client.pem").write_text("the administrator")
-    order = HostConfig(
+    config = HostConfig(
         state="postgresql://db/x?sslrootcert=/etc/only-there.pem",
         broker=f"amqps://mq/?certfile={tmp_path}/client.pem",
     )
@@ -138,6 +138,6 @@ def test_a_host_keeps_the_files_that_it_uses_and_its_own_identity(tmp_path: Path
     (tmp_path / "bin/sha256sum").write_text("#!/bin/sh\necho 'digest-of-another-file  -'\n")
     (tmp_path / "bin/sha256sum").chmod(0o755)
     found = facts(tmp_path / "place", "/etc/only-there.pem")
-    assert host_certificates.deliver(shell, found, order) == order
+    assert host_certificates.deliver(shell, found, config) == config
     with pytest.raises(Misconfigured, match=r"cannot read /etc/only-there\.pem"):
-        host_certificates.deliver(shell, replace(found, order=None), order)
+        host_certificates.deliver(shell, replace(found, config=None), config)

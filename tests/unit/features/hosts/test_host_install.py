@@ -109,17 +109,17 @@ def probe(place: Path) -> HostFacts:
 
 def test_host_reports_its_state_without_passwords(tmp_path: Path) -> None:
     nothing = probe(tmp_path / "none")
-    assert (nothing.release, nothing.order) == ("", None)
+    assert (nothing.release, nothing.config) == ("", None)
     assert nothing.python == sys.version_info[:3]
     release = tmp_path / "0.1.0-5f2c81aa-x7ab"
     release.mkdir()
     (tmp_path / host_install.CURRENT).symlink_to(release.name)
-    order = HostConfig(slots=2, state="postgresql://me:secret@db/x", broker="amqp://me:secret@mq/")
-    (tmp_path / host_install.ORDER).write_bytes(msgspec.json.encode(order))
+    config = HostConfig(slots=2, state="postgresql://me:secret@db/x", broker="amqp://me:secret@mq/")
+    (tmp_path / host_install.CONFIG_FILE).write_bytes(msgspec.json.encode(config))
     found = probe(tmp_path)
     assert (found.path, found.release) == (str(tmp_path), release.name)
-    assert found.order == InstalledConfig(
-        slots=2, database="db", cluster=host_install.cluster(order.state, order.broker)
+    assert found.config == InstalledConfig(
+        slots=2, database="db", cluster=host_install.cluster(config.state, config.broker)
     )
 
 

@@ -76,7 +76,7 @@ class Hosts:
         return HostFacts(
             python=(3, 11, 2), path="/opt", hostname=shell, pip=True,
             release=self.runs.setdefault(shell, OLD),
-            order=InstalledConfig(
+            config=InstalledConfig(
                 cluster=cluster("postgresql://db/x", "amqp://mq/"), scheduler=shell == self.scheduler
             ),
         )  # fmt: skip

@@ -63,12 +63,12 @@ class Hosts:
 
     def _facts(self, host: HostAddress) -> HostFacts:
         is_new = host.name.startswith("new")
-        order = InstalledConfig(
+        config = InstalledConfig(
             cluster=cluster(*OLD), accounts=("agentd",), scheduler=host.name.endswith("scheduler")
         )
         return HostFacts(
             python=(3, 11, 2), path="/opt/flowctl", hostname=host.bare, pip=True,
-            release="" if is_new else f"{PACKAGE}-0000", order=None if is_new else order,
+            release="" if is_new else f"{PACKAGE}-0000", config=None if is_new else config,
         )  # fmt: skip
 
     def _survey(self, host: HostAddress, _report: object) -> SurveyedHost:

@@ -73,11 +73,12 @@ class RecoveredHosts:
         """Return the options that hosts take over from lost ones, and the missing schedulers."""
         fresh = [host.name for host in self.with_fate(HostFate.INSTALLED)]
         options = {name: self._inherited(name) for name in fresh}
-        orders = {
-            host.name: self._surveyed[host.name].order for host in self.with_fate(HostFate.SURVIVES)
+        configs = {
+            host.name: self._surveyed[host.name].config
+            for host in self.with_fate(HostFate.SURVIVES)
         }
-        without = [name for name, order in orders.items() if not (order and order.scheduler)]
-        for name in plans.choose_schedulers([*fresh, *without], len(orders) - len(without)):
+        without = [name for name, config in configs.items() if not (config and config.scheduler)]
+        for name in plans.choose_schedulers([*fresh, *without], len(configs) - len(without)):
             options[name] = replace(options.get(name, RequestedOptions()), scheduler=True)
         return options
 
@@ -101,13 +102,17 @@ class RecoveredHosts:
         return [name for host in self._servers.hosts for name in self._names_of(host)[:1]]
 
     def _databases_in_use(self) -> Iterator[str]:
-        orders = [self._surveyed[name].order for name in self._in_backup if name in self._surveyed]
-        return iter(dict.fromkeys(name for order in orders if order for name in order.databases))
+        configs = [
+            self._surveyed[name].config for name in self._in_backup if name in self._surveyed
+        ]
+        return iter(
+            dict.fromkeys(name for config in configs if config for name in config.databases)
+        )
 
     def _fate(self, name: str) -> HostFate:
         databases = None
         if surveyed := self._surveyed.get(name):
-            databases = surveyed.order.databases if surveyed.order else []
+            databases = surveyed.config.databases if surveyed.config else []
         new_names = [
             candidate
             for host in self._servers.hosts

@@ -164,8 +164,8 @@ class Recovery:
             yield host.name, "end its workers with their running calls, and use the new servers"
         for host in self._hosts.with_fate(HostFate.INSTALLED):
             surveyed = self._installation.surveyed.get(host.name)
-            if surveyed and surveyed.order:
-                yield host.name, f"leave the database on {first_of(surveyed.order.databases)}"
+            if surveyed and surveyed.config:
+                yield host.name, f"leave the database on {first_of(surveyed.config.databases)}"
         yield from self._installation.plan("", "")
         for host in self._hosts.with_fate(HostFate.FORGOTTEN):
             yield host.name, "forget this host, with its logs and the files of its tasks"

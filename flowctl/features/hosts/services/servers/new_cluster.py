@@ -130,9 +130,9 @@ class NewCluster:
         earlier = [name for plan in self._plans.values() for name in plan.facts.url_names]
         names = {name.lower() for name in (*self._names, *earlier)}
         for name, surveyed in self._installation.surveyed.items():
-            if not surveyed.order:
+            if not surveyed.config:
                 continue
-            for database in surveyed.order.databases:
+            for database in surveyed.config.databases:
                 if database not in names:
                     yield name, database
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.model.calls.error_places import place_of
+from flowctl.model.calls.error_locations import location_of
 
 OWN = "/srv/code/shop.py"
 HTTPX = "/srv/venv/lib/python3.12/site-packages/httpx/_models.py"
@@ -31,4 +31,4 @@ def traceback(*files: str) -> str:
     ],
 )
 def test_the_own_line_precedes_that_of_a_library(text: str, place: str) -> None:
-    assert place_of(text) == place
+    assert location_of(text) == place

@@ -1,4 +1,4 @@
-"""The place of an error in its traceback: the user's own line, before that of a library."""
+"""The location of an error in its traceback: the user's own line, before that of a library."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _NOT_OWN = lazy_compile(
 """Matches the files of the standard library and of flowctl."""
 
 
-def place_of(traceback: str) -> str:
+def location_of(traceback: str) -> str:
     r"""Return the innermost line of the user's code, and then that of the library which raised.
 
     If the user's code is an installed package, the innermost line of any package stands for it. The
@@ -29,7 +29,7 @@ def place_of(traceback: str) -> str:
         return ""
     foreign = [frame for frame in frames if not _NOT_OWN.search(frame[0])]
     own = [frame for frame in foreign if "-packages/" not in frame[0]]
-    places = dict.fromkeys([(own or foreign or frames)[-1], frames[-1]])
+    locations = dict.fromkeys([(own or foreign or frames)[-1], frames[-1]])
     return ", inside ".join(
-        f"{path.rpartition('/')[2]}:{number} in {function}" for path, number, function in places
+        f"{path.rpartition('/')[2]}:{number} in {function}" for path, number, function in locations
     )
