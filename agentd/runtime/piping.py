@@ -1,4 +1,20 @@
-"""A running program with pipes, and the order in which it reads and writes."""
+"""Runs the program of a `command` source, and exchanges lines with it through pipes.
+
+`programs.py` must know whether output was written before the program read the latest input line,
+because such output cannot be the answer to that line. Two properties of Linux show this:
+
+1. The pipe to stdin is shrunk to one page. Any data then fills the pipe, so the event "stdin is
+   writable" means that the program has read what was sent.
+2. An edge-triggered epoll lists events in the order in which they happened.
+
+    events after `send`                   `has_read_input`    `early_output`
+    stdin, then stdout                    True                NONE
+    stdout alone                          False               CERTAIN
+    stdout, then stdin, in one poll       True                POSSIBLE
+
+The last case is ambiguous: on a busy machine, the event of the previous answer can arrive late,
+and so precede the event of stdin. `waits_for_input` helps to decide it.
+"""
 
 from __future__ import annotations
 
@@ -10,119 +26,126 @@ import subprocess
 import sys
 import time
 from contextlib import suppress
+from enum import Enum, auto
 from typing import Any
 
-_CHUNK = 64 << 10
-_MOST_READ = 16
-"""Maximum chunks of stderr that are read at once: a program may write endlessly."""
-_SET_SIZE = 1031  # F_SETPIPE_SZ, which Python names from 3.10 on
-_PAGE = 4096
-_READS_INPUT = (["0", "0x0"], ["63", "0x0"])
-"""`read(0, ...)` in /proc/PID/syscall, on x86-64 and on arm64."""
-_PAUSE = 0.001
+_CHUNK_BYTES = 64 << 10
+_MAX_STDERR_CHUNKS = 16
+"""Chunks of stderr that are read at once: a program may write endlessly."""
+_F_SETPIPE_SZ = 1031  # `fcntl` has this name from Python 3.10 on
+_PAGE_BYTES = 4096
+_READ_OF_STDIN = (["0", "0x0"], ["63", "0x0"])
+"""How /proc/PID/syscall begins during `read(0, ...)`, on x86-64 and on arm64."""
+_MAX_WAIT_FOR_READ = 1.0
+_POLL_SECONDS = 0.001
 _LAUNCHER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "executor.py")
+
+
+class EarlyOutput(Enum):
+    """Whether the program wrote to stdout before it began to read the latest input line."""
+
+    NONE = auto()
+    POSSIBLE = auto()
+    CERTAIN = auto()
 
 
 class Program:
     """A program in a separate process group, which ends with this process.
 
-    The pipe to its stdin holds one page, so it becomes writable again only when the program has
-    read what was sent. An edge-triggered epoll reports this and the arrival of output in the order
-    in which they happened: that shows which output was written before a line was read.
+    `max_output` limits the bytes of `output`; 0 means no limit. `python` is the command that starts
+    this interpreter.
     """
 
-    def __init__(self, command: list[str], limit: int, python: list[str]) -> None:
-        # The launcher makes a group, ties it to our life, and becomes the program.
-        arguments = [*python, "-S", _LAUNCHER, "exec", str(os.getpid()), *command]
-        env = {"PYTHONUNBUFFERED": "1", **os.environ}  # else Python keeps back what it prints
-        pipe = subprocess.PIPE
-        process: Any = subprocess.Popen(
-            arguments, stdin=pipe, stdout=pipe, stderr=pipe, bufsize=0, env=env
-        )
-        self._process = process
-        self._limit = limit or sys.maxsize
-        self._stdin = process.stdin
-        self._stdout = process.stdout
-        self._stderr = process.stderr
-        self._shows_reading = _shrink_pipe(self._stdin.fileno())
+    def __init__(self, command: list[str], max_output: int, python: list[str]) -> None:
+        self._process = _start(command, python)
+        self._max_output = max_output or sys.maxsize
+        self._stdin = self._process.stdin
+        self._stdout = self._process.stdout
+        self._stderr = self._process.stderr
+        self._can_detect_reads = _shrink_pipe(self._stdin.fileno())
         self._events = select.epoll()
         self._events.register(self._stdin, select.EPOLLOUT | select.EPOLLET)
         self._events.register(self._stdout, select.EPOLLIN | select.EPOLLET)
         self._events.register(self._stderr, select.EPOLLIN)
-        for stream in (self._stdin, self._stdout, self._stderr):
-            os.set_blocking(stream.fileno(), False)
-        self.unsent = memoryview(b"")
-        """The part of the last line that it has not taken yet."""
-        self._has_sent = False
-        self.text = bytearray()
-        """What it wrote to stdout, up to just over the limit; readers remove what they use."""
-        self.has_read = self.is_early = self.is_unclear = False  # see `send`
+        for pipe in (self._stdin, self._stdout, self._stderr):
+            os.set_blocking(pipe.fileno(), False)
+        self.output = bytearray()
+        """Its stdout, up to one chunk beyond `max_output`; callers remove what they have used."""
         self.has_ended = False
+        """Whether the program has closed its stdout."""
+        self.unsent_input = memoryview(b"")
+        """The end of the latest input line, for which the pipe had no room yet."""
+        self.has_read_input = False
+        """Whether the program has begun to read the latest input line."""
+        self.early_output = EarlyOutput.NONE
+        self._has_written_input = False
 
-    def read_output(self) -> None:
-        """Read the available output without waiting."""
-        self._events.poll(0)  # what happened until now must not be reported later
+    def read_available_output(self) -> None:
+        """Read stdout and stderr without waiting. Call this before each further `send`."""
+        self._events.poll(0)  # discards old events, which would count for the next input line
         self._read_stdout()
         self._print_stderr()
 
     def send(self, line: bytes) -> None:
-        """Begin to write a line; `listen` continues.
-
-        From here on `has_read` tells whether the program has begun to read it, and `is_early`
-        whether it wrote to stdout before that. `is_unclear`: both were reported at once. The order
-        is wrong if the event of an earlier write arrived late, after its text had been read.
-        """
-        self.has_read = not self._shows_reading
-        self.is_early = False
-        self.is_unclear = False
-        self.unsent = memoryview(line)
-        self._has_sent = False
+        """Begin to write an input line; `handle_events` writes the rest."""
+        # If reads cannot be detected, no output counts as early.
+        self.has_read_input = not self._can_detect_reads
+        self.early_output = EarlyOutput.NONE
+        self.unsent_input = memoryview(line)
+        self._has_written_input = False
         self._write_stdin()
 
-    def listen(self, seconds: float | None = None) -> None:
-        """Wait until the program reads, writes or ends."""
-        events = self._events.poll(seconds)
-        for number, event in events:
-            if number == self._stderr.fileno():
+    def handle_events(self, timeout: float | None = None) -> None:
+        """Wait until the program reads, writes or ends, and update the attributes."""
+        events = dict(self._events.poll(timeout))  # the order of the events matters
+        for descriptor, flags in events.items():
+            if descriptor == self._stderr.fileno():
                 self._print_stderr()
-            elif number == self._stdout.fileno():
+            elif descriptor == self._stdout.fileno():
                 self._read_stdout()
-                if self.text and not self.has_read and not self.is_early:
-                    self.is_early = True
-                    self.is_unclear = any(other == self._stdin.fileno() for other, _ in events)
+                self._note_early_output(events)
             else:
-                # The pipe is writable, too, if the program had ended before anything was written.
-                self.has_read = self.has_read or (self._has_sent and bool(event & select.EPOLLOUT))
-                self._write_stdin()
+                self._on_stdin_event(flags)
+
+    def _note_early_output(self, events: dict[int, int]) -> None:
+        is_early = bool(self.output) and not self.has_read_input
+        if is_early and self.early_output is EarlyOutput.NONE:
+            is_ambiguous = self._stdin.fileno() in events
+            self.early_output = EarlyOutput.POSSIBLE if is_ambiguous else EarlyOutput.CERTAIN
+
+    def _on_stdin_event(self, flags: int) -> None:
+        # The pipe is also writable if the program had ended before anything was written.
+        if flags & select.EPOLLOUT and self._has_written_input:
+            self.has_read_input = True
+        self._write_stdin()
 
     def waits_for_input(self) -> bool:
-        """Wait until it writes again or reads its input, a second at most; return whether it reads.
+        """Return whether the program blocks in a read of stdin within a second, without output.
 
-        Only a program that reads its input by itself can be recognised; others return False.
+        False also if that cannot be seen: a child or another thread of the program reads stdin, or
+        the kernel does not show system calls.
         """
-        size_before = len(self.text)
-        deadline = time.monotonic() + 1
+        size_before = len(self.output)
+        deadline = time.monotonic() + _MAX_WAIT_FOR_READ
         while not self.has_ended and time.monotonic() < deadline:
-            try:
-                with open(f"/proc/{self._process.pid}/syscall") as file:
-                    call = file.read().split()
-            except OSError:  # another kernel, or no permission
+            system_call = _system_call_of(self._process.pid)
+            if system_call is None:
                 return False
-            self._read_stdout()  # after the look: then nothing it wrote before that is missed
-            if len(self.text) > size_before:
+            self._read_stdout()  # second, so that it includes all output from before the call
+            if len(self.output) > size_before:
                 return False
-            if call[:2] in _READS_INPUT:
+            if system_call in _READ_OF_STDIN:
                 return True
-            if call[:1] != ["running"]:
-                self.listen(_PAUSE)
+            if system_call != ["running"]:
+                self.handle_events(_POLL_SECONDS)
         return False
 
     def finish(self, seconds: float) -> bool:
-        """Close its input and wait up to `seconds` for its exit; return whether it exited."""
+        """Close stdin, and kill the program after `seconds`; return whether it ended before."""
         self._stdin.close()
         deadline = time.monotonic() + seconds
-        while not self.has_ended and (left := deadline - time.monotonic()) > 0:
-            self.listen(left)
+        while not self.has_ended and (remaining := deadline - time.monotonic()) > 0:
+            self.handle_events(remaining)
         with suppress(subprocess.TimeoutExpired):  # it may close its output before other files
             self._process.wait(max(0.0, deadline - time.monotonic()))
         self.kill()
@@ -153,24 +176,23 @@ class Program:
         return f"was killed by signal {-status}" if status < 0 else f"exited with {status}"
 
     def _write_stdin(self) -> None:
-        with suppress(BrokenPipeError):  # the end of its stdout shows how it ended
-            while self.unsent and (count := self._stdin.write(self.unsent)):
-                self.unsent = self.unsent[count:]
-                self._has_sent = True
+        with suppress(BrokenPipeError):  # the end of stdout shows that the program has ended
+            while self.unsent_input and (count := self._stdin.write(self.unsent_input)):
+                self.unsent_input = self.unsent_input[count:]
+                self._has_written_input = True
 
     def _read_stdout(self) -> None:
-        while not self.has_ended and len(self.text) <= self._limit:
-            chunk = self._stdout.read(_CHUNK)
-            if chunk is None:
+        while not self.has_ended and len(self.output) <= self._max_output:
+            chunk = self._stdout.read(_CHUNK_BYTES)
+            if chunk is None:  # the pipe is empty
                 return
-            self.text += chunk
+            self.output += chunk
             self.has_ended = not chunk
 
     def _print_stderr(self) -> None:
-        """Print what the program wrote to stderr."""
-        for _ in range(_MOST_READ):
-            chunk = self._stderr.read(_CHUNK)
-            if chunk == b"":
+        for _ in range(_MAX_STDERR_CHUNKS):
+            chunk = self._stderr.read(_CHUNK_BYTES)
+            if chunk == b"":  # the program has closed stderr, and epoll would report that forever
                 with suppress(OSError):  # it is no longer registered
                     self._events.unregister(self._stderr)
             if not chunk:
@@ -178,16 +200,37 @@ class Program:
             sys.stderr.write(chunk.decode("utf-8", "backslashreplace"))
 
 
-def _shrink_pipe(pipe: int) -> bool:
-    """Let a pipe hold one page; return whether it is then full as soon as it holds anything."""
-    read, write = os.pipe()
+def _start(command: list[str], python: list[str]) -> Any:
+    """Return the `Popen` of a program; `process.become` runs in the launcher before the program."""
+    arguments = [*python, "-S", _LAUNCHER, "exec", str(os.getpid()), *command]
+    env = {"PYTHONUNBUFFERED": "1", **os.environ}  # else a Python program buffers its answers
+    pipe = subprocess.PIPE
+    return subprocess.Popen(arguments, stdin=pipe, stdout=pipe, stderr=pipe, bufsize=0, env=env)
+
+
+def _system_call_of(pid: int) -> list[str] | None:
+    """Return the number and first argument of the call in which a process blocks, or `["running"]`.
+
+    None if the kernel does not show system calls, or not to this user.
+    """
     try:
-        for number in (write, pipe):
-            fcntl.fcntl(number, _SET_SIZE, _PAGE)
-        os.write(write, b" ")
-        return not select.select([], [write], [], 0)[1]
+        with open(f"/proc/{pid}/syscall") as file:
+            return file.read().split()[:2]
+    except OSError:
+        return None
+
+
+def _shrink_pipe(pipe: int) -> bool:
+    """Shrink a pipe to one page; return whether a single byte then fills it on this kernel."""
+    trial_read, trial_write = os.pipe()
+    try:
+        for descriptor in (trial_write, pipe):
+            fcntl.fcntl(descriptor, _F_SETPIPE_SZ, _PAGE_BYTES)
+        os.write(trial_write, b" ")
+        _, writable, _ = select.select([], [trial_write], [], 0)
+        return not writable
     except OSError:
         return False
     finally:
-        os.close(read)
-        os.close(write)
+        os.close(trial_read)
+        os.close(trial_write)

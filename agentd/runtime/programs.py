@@ -18,7 +18,7 @@ from typing import Any, TypeVar
 
 from .failures import excerpt
 from .interrupts import GRACE, interrupts
-from .piping import Program
+from .piping import EarlyOutput, Program
 from .values import (
     JSON,
     LARGE,
@@ -69,8 +69,8 @@ class Command:
         self._program: Program | None = None
         self._served = 0
         """Calls that the process has answered: what it writes now may still belong to them."""
-        self._is_single = False
-        """A process serves one call, since one of them wrote more than its answers."""
+        self._has_process_per_call = False
+        """Set when a process has written more than its answers."""
 
     def describe(self, names: Iterable[str]) -> list[dict[str, Any]]:
         """Return all these tasks: the program gets the calls of each."""
@@ -112,7 +112,7 @@ class Command:
             program.kill()
 
     def _request(self, question: bytes, read: Callable[[Program], _Answer]) -> _Answer:
-        program = self._ready()
+        program = self._idle_program()
         program.send(question)
         try:
             answer = read(program)
@@ -120,18 +120,18 @@ class Command:
             self._kill()
             return self._request(question, read)
         self._served += 1
-        if self._is_single:
+        if self._has_process_per_call:
             self._finish(program)
-        elif program.unsent:  # it would take the next question for the rest of this one
+        elif program.unsent_input:  # it would take the next question for the rest of this one
             self._kill()
         return answer
 
-    def _ready(self) -> Program:
+    def _idle_program(self) -> Program:
         """Return a process that waits for a call."""
         if self._program is not None:
-            self._program.read_output()
-            if self._program.text and self._ids is None:
-                self._separate(self._program)
+            self._program.read_available_output()
+            if self._program.output and self._ids is None:
+                self._stop_reusing(self._program)
             elif self._program.has_ended:
                 self._kill()
         if self._program is None:
@@ -142,10 +142,10 @@ class Command:
     def _read_answer(self, program: Program) -> bytes:
         """Return the next line, if it can only be the answer."""
         line = self._next_line(program)
-        if program.is_early and self._served and not _is_unclear_answer(program):
-            program.text[:0] = line + b"\n"
+        if self._served and _is_stray_line(program):
+            program.output[:0] = line + b"\n"
             shown = _show(line)
-            self._separate(program)
+            self._stop_reusing(program)
             raise Fault(
                 "command",
                 f"the program wrote a line before it had read this call, so its answer cannot be "
@@ -169,16 +169,16 @@ class Command:
             sys.stdout.write(line.decode("utf-8", "backslashreplace") + "\n")
 
     def _next_line(self, program: Program) -> bytes:
-        while b"\n" not in program.text:
+        while b"\n" not in program.output:
             if program.has_ended:
-                if self._served and not program.has_read:
+                if self._served and not program.has_read_input:
                     raise _Unread
                 raise Fault(
                     "command", f"the program {program.exit_description()} before it answered"
                 )
-            self._check_size(program.text)
-            program.listen()
-        line, _, program.text[:] = bytes(program.text).partition(b"\n")
+            self._check_size(program.output)
+            program.handle_events()
+        line, _, program.output[:] = bytes(program.output).partition(b"\n")
         self._check_size(line)
         return line
 
@@ -186,9 +186,9 @@ class Command:
         if 0 < self._limit < len(line):
             raise Fault("TooLarge", f"the answer is longer than {self._limit} bytes")
 
-    def _separate(self, program: Program) -> None:
+    def _stop_reusing(self, program: Program) -> None:
         """Start a process for each call from now on: this program writes more than its answers."""
-        self._is_single = True
+        self._has_process_per_call = True
         sys.stderr.write(
             "flowctl: the program wrote more than one line to stdout for a call; it is started for "
             f"each call from now on. If it writes from several threads, the last {self._served} "
@@ -204,8 +204,8 @@ class Command:
                 f"flowctl: the program was killed: it did not end within {seconds:g} s "
                 "after its input was closed\n"
             )
-        if program.text:
-            sys.stdout.write(program.text.decode("utf-8", "backslashreplace"))
+        if program.output:
+            sys.stdout.write(program.output.decode("utf-8", "backslashreplace"))
 
 
 def _is_answer(line: Any, name: str) -> bool:
@@ -216,9 +216,12 @@ def _is_answer(line: Any, name: str) -> bool:
     )
 
 
-def _is_unclear_answer(program: Program) -> bool:
-    """Return whether a line whose event came late is the answer: the program waits for input."""
-    return program.is_unclear and not program.text and program.waits_for_input()
+def _is_stray_line(program: Program) -> bool:
+    """Return whether the line that was just taken from the output may precede the call."""
+    if program.early_output is EarlyOutput.POSSIBLE:
+        # If the program writes nothing more and waits for the next call, the line was its answer.
+        return bool(program.output) or not program.waits_for_input()
+    return program.early_output is EarlyOutput.CERTAIN
 
 
 def _json_input(call: dict[str, Any], body: bytes) -> Any:
