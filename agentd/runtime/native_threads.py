@@ -33,10 +33,10 @@ _PACKAGE = re.compile(r".*/(?:site|dist)-packages/_?(\w+?)(?:_runtime_\w+)?\b")
 _STACK_BYTES = 16 << 10
 """How much of a stack is read on each side of its pointer."""
 _SPIN_SECONDS = 2.0
-"""For which running threads are awaited; those of a pool spin for a moment before they sleep."""
+"""The longest wait for running threads to block; the threads of a pool spin before they sleep."""
 _PAUSE = 0.01
 _EXIT_SECONDS = 0.1
-"""For which the kernel may still list a thread that has been joined."""
+"""The longest wait for a thread that has been joined, but that the kernel still lists."""
 _UNKNOWN = "a library"
 
 
@@ -52,12 +52,18 @@ def unsafe_libraries(known: Collection[int]) -> list[str]:
     The threads with the `known` IDs, and those of `threading`, are left out.
     """
     libraries = _libraries_with_threads(known)
-    if any(library.startswith(_UNKNOWN) for library in libraries):
+    if unknown := {thread for thread, name in libraries.items() if name.startswith(_UNKNOWN)}:
         # A thread is just ending, or stacks are hidden, as in a sandbox or after `setuid`.
         _end_threads_of_openblas()
-        time.sleep(_EXIT_SECONDS)  # noqa: TID251 - the worker kills a starting executor to stop it
+        _wait_for_exit(unknown)
         libraries = _libraries_with_threads(known)
-    return libraries
+    return list(dict.fromkeys(libraries.values()))
+
+
+def _wait_for_exit(threads: set[int]) -> None:
+    deadline = time.monotonic() + _EXIT_SECONDS
+    while threads & thread_ids() and time.monotonic() < deadline:
+        time.sleep(_PAUSE)  # noqa: TID251 - the worker kills a starting executor to stop it
 
 
 def _end_threads_of_openblas() -> None:
@@ -70,13 +76,14 @@ def _end_threads_of_openblas() -> None:
                 ctypes.PyDLL(file, os.RTLD_NOLOAD).blas_thread_shutdown_()
 
 
-def _libraries_with_threads(known: Collection[int]) -> list[str]:
+def _libraries_with_threads(known: Collection[int]) -> dict[int, str]:
+    """Return the library of each unsafe thread, by the ID of the thread."""
     threads = thread_ids().difference(known, _python_ids())
     if not threads:
-        return []
+        return {}
     deadline = time.monotonic() + _SPIN_SECONDS
     code = _LoadedCode()
-    libraries = []
+    libraries = {}
     for thread in sorted(threads):
         with suppress(FileNotFoundError, ProcessLookupError):  # it has ended
             files = code.files_at(_stack_of(thread, deadline))
@@ -84,8 +91,8 @@ def _libraries_with_threads(known: Collection[int]) -> list[str]:
             waits_in = os.path.basename(files[0]) if files else ""
             is_safe = _FORK_SAFE.match(name) or _FORK_SAFE.match(waits_in)
             if not is_safe and thread not in _python_ids():  # it may have been starting
-                libraries.append(_library_name(files) if files else f'{_UNKNOWN} ("{name}")')
-    return list(dict.fromkeys(libraries))
+                libraries[thread] = _library_name(files) if files else f'{_UNKNOWN} ("{name}")'
+    return libraries
 
 
 def _python_ids() -> set[int | None]:
