@@ -1,4 +1,4 @@
-"""Decides after the import whether this process runs calls, or becomes a *fork server*.
+"""Decides after the import whether this process runs calls, or becomes a fork server.
 
 `fork` in SETUP selects the case:
 
@@ -62,18 +62,24 @@ class ForkServer:
         mode, self._mode = self._mode, ""
         if mode == FORK_MEASURE:
             self.report = self._import.avoidable_cost()
-        if not mode or self._forker is None:
-            return
-        is_server = False
-        tolerated: list[str] = []
-        if mode == FORK_ALWAYS or expects_forks:
-            tolerated = self._import.obstacles() if expects_forks else []
-            is_server = self._start_server(expects_forks, hooks)
-        self._forker.end_import()
-        if self._offer.answer(self._forker, self._import):
-            return  # in the executor of the other worker
-        if is_server:
+        elif mode == FORK_ALWAYS or (mode == FORK_IF_EXPECTED and expects_forks):
+            self._serve_if_safe(expects_forks, hooks)
+        elif mode == FORK_IF_EXPECTED:
+            self._end_import()
+
+    def _serve_if_safe(self, expects_forks: bool, hooks: ServerHooks) -> None:
+        assert self._forker is not None
+        tolerated = self._import.obstacles() if expects_forks else []
+        is_safe = self._start_server(expects_forks, hooks)
+        self._end_import()
+        if is_safe and not self.is_forked:
             ForkLoop(self._forker, self._import, hooks).run(tolerated)
+
+    def _end_import(self) -> None:
+        """Fork an executor for another worker that waits for this import; return in both."""
+        assert self._forker is not None
+        self._forker.end_import()
+        self._offer.answer(self._forker, self._import)
 
     def _start_server(self, expects_forks: bool, hooks: ServerHooks) -> bool:
         """Run `on_start` if forks are safe; return whether they still are, or else report why."""

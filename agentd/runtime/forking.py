@@ -98,7 +98,11 @@ class Forker:
 
 
 def _replace_token(token: str) -> None:
-    """Change the variable also where /proc shows it, since the worker kills processes by it."""
+    """Change the token also in /proc/PID/environ, where the worker reads it (`launch.is_marked`).
+
+    `os.environ` changes only a copy. With the token of the server, this executor would be killed
+    when the server ends, and a daemon that a call has forked would outlive the executor.
+    """
     import ctypes
 
     entry = f"{TOKEN_VARIABLE}={os.environ.get(TOKEN_VARIABLE)}".encode()

@@ -68,20 +68,19 @@ class ImportOffer:
             with suppress(OSError):
                 self._listener = _listen(path)
 
-    def answer(self, forker: Forker, watch: ImportWatch) -> bool:
-        """End the offer; fork beat if it waits and nothing is in the way, and return True in it."""
+    def answer(self, forker: Forker, watch: ImportWatch) -> None:
+        """End the offer, and fork beat if it waits and nothing is in the way; return in both."""
         is_accepted = self._has_request() and _suits_beat(forker.wire, watch)
         request = self._take_request() if is_accepted else None
         self.close()
         if request is None:
-            return False
+            return
         if forker.fork(request.token, request.descriptors) is not None:
             request.connection.close()
-            return False
+            return
         request.confirm()
         self._setup.update(request.setup)
         forker.begin_executor()
-        return True
 
     def _has_request(self) -> bool:
         if self._listener is None:
