@@ -16,7 +16,7 @@ Each lane has further ones for high and low priorities, with the same prefetch.
 from __future__ import annotations
 
 import threading
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from math import inf
@@ -31,21 +31,23 @@ from flowctl.model.calls.messages import NORMAL, rank_of
 CALLS = "calls"
 GATHERS = "gathers"
 """The shared lanes; others have the name of their socket. `LANE:…` has the prefetch of `LANE`."""
-_LANES = 1 << 16
-"""More than the number of any lane; see `_in_lane`."""
+_MAX_LANES = 1 << 16
 MAX_GATHERED = 256
 """Values for gathers that a worker holds at once; one transaction stores them."""
 ACK_DELAY = 0.02
 """Seconds for which `ack_later` collects acknowledgements after the last one."""
 MAX_ACK_DELAY = 0.25
-"""The same after the first one."""
+"""Seconds for which `ack_later` collects acknowledgements after the first one."""
 _SUBSCRIBE_SECONDS = 8.0
-"""For which a new lane waits for the broker; the agent kills a worker that is silent for 20 s."""
+"""The longest wait of a new lane for the broker; the agent kills a worker after 20 s of silence."""
 _DELAYED_SHARE = 4
 """Delayed acknowledgements use at most a quarter of the prefetch of a queue."""
 
 Tag = tuple[int, int]
-"""Identifies a delivery for its acknowledgement: an era, and a serial number within it."""
+"""Identifies a delivery for its acknowledgement: a generation, and a serial number within it.
+
+The generation changes when the connection to the broker is lost.
+"""
 Receive = Callable[[Sequence[Delivery | Broken]], None]
 
 
@@ -57,8 +59,7 @@ def ranked_lane(lane: str, rank: int) -> str:
 class Consumer:
     """The subscriptions of a worker. `ack`, `ack_later` and `nack` may be called from any thread.
 
-    Each subscription numbers its tags separately: here those of all lanes but the first are
-    negative, and contain the number of their lane.
+    Each subscription numbers its tags separately, so `_to_worker_tag` makes them unique.
     """
 
     def __init__(
@@ -132,7 +133,10 @@ class Consumer:
 
     def _receive_in(self, number: int, batch: Sequence[Delivery | Broken]) -> None:
         self._receive(
-            [structs.replace(delivery, tag=_in_lane(delivery.tag, number)) for delivery in batch]
+            [
+                structs.replace(delivery, tag=_to_worker_tag(delivery.tag, number))
+                for delivery in batch
+            ]
         )
 
     def window(
@@ -167,8 +171,8 @@ class Consumer:
 
     def ack(self, tags: Sequence[Tag]) -> None:
         """Acknowledge deliveries."""
-        for number, subscription in self._subscriptions.items():
-            if lane_tags := _tags_of(tags, number):
+        for number, lane_tags in _tags_by_lane(tags).items():
+            if subscription := self._subscriptions.get(number):
                 subscription.ack(lane_tags)
 
     def room_for_ended(self) -> int:
@@ -205,8 +209,8 @@ class Consumer:
 
     def nack(self, tags: Sequence[Tag]) -> None:
         """Return deliveries to their queues."""
-        for number, subscription in self._subscriptions.items():
-            if lane_tags := _tags_of(tags, number):
+        for number, lane_tags in _tags_by_lane(tags).items():
+            if subscription := self._subscriptions.get(number):
                 subscription.nack(lane_tags)
 
     def flush(self) -> None:
@@ -224,24 +228,33 @@ class Consumer:
             subscription.close()
 
 
-def _lane_number(tag: Tag) -> int:
-    return -tag[1] % _LANES if tag[1] < 0 else 0
+def _to_worker_tag(tag: Tag, lane_number: int) -> Tag:
+    """Make the tag of a subscription unique among all lanes; not needed for lane 0.
 
-
-def _in_lane(tag: Tag, number: int) -> Tag:
-    """Return a subscription's tag as one that is unique among all lanes.
-
-    The tag `(1, 5)` of lane 2 becomes `(-1, -(5 * _LANES + 2))`; `_tags_of` reverses this.
+    The signs mark the tag as converted, and the number of the lane becomes the last digit of the
+    serial number, in base `_MAX_LANES`: `(1, 5)` of lane 2 becomes `(-1, -(5 * _MAX_LANES + 2))`.
     """
-    return -tag[0], -(tag[1] * _LANES + number)
+    generation, serial = tag
+    return -generation, -(serial * _MAX_LANES + lane_number)
 
 
-def _tags_of(tags: Sequence[Tag], number: int) -> Sequence[Tag]:
-    """Return the tags of one lane, as its subscription knows them."""
-    if not number:
-        return [tag for tag in tags if tag[1] >= 0]
-    return [
-        (-era, -serial // _LANES)
-        for era, serial in tags
-        if serial < 0 and -serial % _LANES == number
-    ]
+def _from_worker_tag(tag: Tag) -> tuple[int, Tag]:
+    """Return the number of the lane of a tag, and the tag as its subscription knows it."""
+    generation, serial = tag
+    if serial >= 0:
+        return 0, tag
+    serial_in_lane, lane_number = divmod(-serial, _MAX_LANES)
+    return lane_number, (-generation, serial_in_lane)
+
+
+def _lane_number(tag: Tag) -> int:
+    lane_number, _ = _from_worker_tag(tag)
+    return lane_number
+
+
+def _tags_by_lane(tags: Sequence[Tag]) -> dict[int, list[Tag]]:
+    """Return the tags as their subscriptions know them, by the number of the lane."""
+    by_lane = defaultdict(list)
+    for lane_number, tag in map(_from_worker_tag, tags):
+        by_lane[lane_number].append(tag)
+    return by_lane
