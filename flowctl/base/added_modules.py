@@ -7,24 +7,18 @@ lacks, must be in a module of its own.
 
 from __future__ import annotations
 
-import sys
-from importlib.machinery import ModuleSpec, PathFinder
+from importlib import import_module
 from pathlib import Path
 
 
-class _AddedModules:
-    """Finds a module of `flowctl.portable` in this release; Python uses this finder last."""
-
-    @staticmethod
-    def find_spec(name: str, *_: object) -> ModuleSpec | None:
-        """Return a spec if this release has the module."""
-        if not name.startswith("flowctl.portable."):
-            return None
-        packages = name.split(".")[1:-1]
-        folder = Path(__file__).parents[1].joinpath(*packages)
-        return PathFinder.find_spec(name, [str(folder)])
-
-
 def install() -> None:
-    """Make the added modules importable."""
-    sys.meta_path.append(_AddedModules)
+    """Let each package of `flowctl.portable` search the folder of this release last."""
+    _extend_path("flowctl.portable", Path(__file__).parents[1] / "portable")
+
+
+def _extend_path(package: str, folder: Path) -> None:
+    search_path = getattr(import_module(package), "__path__", [])  # it may have been a module
+    if str(folder) not in search_path:
+        search_path.append(str(folder))
+    for init_file in folder.glob("*/__init__.py"):
+        _extend_path(f"{package}.{init_file.parent.name}", init_file.parent)
