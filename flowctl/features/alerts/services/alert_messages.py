@@ -14,6 +14,8 @@ from flowctl.model.cluster.alerts import Alert, AlertChange
 from flowctl.services.access.redaction import Redactor
 
 _LONGEST_LINE = 300
+_LONGEST_SERVER_LINE = 1200
+"""Alerts about servers may end with a command and its risk, which must arrive whole."""
 _LONGEST_SUBJECT = 150
 CHAT_LIMIT = 3000
 """Characters of the listed alerts in a chat message: Slack splits texts above 4,000."""
@@ -102,7 +104,8 @@ def _fold(changes: Iterable[AlertChange]) -> Iterable[ReportedAlert]:
         key = (alert.rule, alert.kind, alert.network, alert.object)
         # Further lines are tracebacks. Passwords are removed before the cut, which could hide what
         # marks them.
-        text = one_line(redactor.text(printable(one_line(alert.sentence, 5000))), _LONGEST_LINE)
+        longest = _LONGEST_SERVER_LINE if alert.kind == "server" else _LONGEST_LINE
+        text = one_line(redactor.text(printable(one_line(alert.sentence, 5000))), longest)
         has_begun = not (change.has_ended or change.is_reminder)
         latest[key] = ReportedAlert(
             status="ended" if change.has_ended else "began",

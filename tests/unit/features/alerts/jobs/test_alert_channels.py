@@ -19,6 +19,7 @@ from flowctl.features.alerts.services.alert_messages import chat_text, compose
 from flowctl.features.alerts.storage.alerts import Alerts
 from flowctl.features.monitoring.jobs import event_adaptors
 from flowctl.features.monitoring.jobs.event_adaptors import Adaptors
+from flowctl.features.monitoring.rules.server_findings import waiting_broker
 from flowctl.model.calls.call_events import Mark
 from flowctl.model.cluster.alerts import Alert, AlertChange
 from flowctl.services.control import Control
@@ -28,6 +29,7 @@ from tests.servers.authority import Authority
 from tests.servers.ports import free_port
 from tests.servers.smtp import smtp_server
 from tests.stores import NOON
+from tests.unit.features.monitoring.test_members import installed
 from tests.web_server import WebServer, reply, web_server
 
 pytestmark = pytest.mark.filterwarnings("ignore:Session.login_data is deprecated")
@@ -59,7 +61,8 @@ class Leader:
         with contextlib.suppress(Misconfigured):
             self.adaptors.run()
         for adaptor in self.adaptors.channels():
-            adaptor._thread.join(60)
+            if adaptor._thread:
+                adaptor._thread.join(60)
         return self
 
     def test(self) -> str:
@@ -82,6 +85,14 @@ def titles(server: WebServer) -> list[str]:
 def chat() -> Iterator[WebServer]:
     with web_server(OK) as server:
         yield server
+
+
+def test_the_remedy_for_a_waiting_broker_arrives_whole(control: Control, chat: WebServer) -> None:
+    sentence = waiting_broker(installed(postgres="h1", rabbitmq="h1 h2 h3")).sentence
+    leader = Leader(control, slack(chat)).turn()
+    control.store.alerts.change([alert("rabbitmq", kind="server", sentence=sentence)], [])
+    leader.turn(60)
+    assert sentence in texts(chat)[0]
 
 
 def test_begins_and_ends_are_grouped_and_sent_once(control: Control, chat: WebServer) -> None:
