@@ -17,10 +17,13 @@ from flowctl.features.monitoring.jobs.event_adaptors import Adaptors
 from flowctl.features.monitoring.rules.server_findings import ASYNCHRONOUS
 from flowctl.features.monitoring.services import doctor, overview, servers, status
 from flowctl.model.cluster.findings import Severity
+from flowctl.model.cluster.servers import BrokerNode
 from flowctl.services.control import Control, open_control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.leader.snapshot import SnapshotReader
+from flowctl.services.queues import queues
 from flowctl.state.backends.silent_hosts import find_silent
+from tests import stores
 from tests.cluster import until
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
@@ -118,7 +121,7 @@ def test_the_standby_in_a_url_is_checked_without_special_rights(
         standby.crash()
         waiting = f"Postgres on {first} has no standby to confirm commits, so all changes wait"
         missing = f"Postgres on {second} does not respond"
-        until(lambda: notes(control) == [missing, waiting], "the standby is missed")
+        until(lambda: notes(control) == [waiting, missing], "the standby is missed")
 
         primary.query("ALTER SYSTEM RESET synchronous_standby_names")
         primary.query("SELECT pg_reload_conf()")
@@ -197,3 +200,10 @@ def test_the_nodes_of_rabbitmq_are_checked(tmp_path: Path, rabbit_server: Rabbit
         ((severity, text),) = checked(control, api.replace("://", "://nobody:wrong@"))
         assert severity is Severity.NOTICE
         assert text.startswith("not checked: the nodes of RabbitMQ")
+
+        stores.apply(control.store, stores.shop())
+        spec = queues.socket_specs(control.store.flows.sockets()[0])[0]
+        control.broker.declare([spec])
+        joined = (*servers.survey(control, api, 60).nodes, BrokerNode(name="new", is_running=True))
+        (finding,) = servers.check_replicas(control, joined, api, 60)
+        assert finding.text == f"no replica on new for 1 queue: {spec.name}"

@@ -254,6 +254,13 @@ class RabbitAccounts:
             for row in rows
         ]
 
+    def replicas(self) -> dict[str, list[str]]:
+        """Return for each quorum queue the nodes that have a replica of it."""
+        rows = self._request(
+            "GET", "queues", self._vhost, columns="name,members", disable_stats="true"
+        )
+        return {row["name"]: row["members"] for row in rows or [] if row.get("members")}
+
     def allow_monitoring(self, name: str) -> None:
         """Let a user read the state of the nodes, and the connections of all virtual hosts."""
         user = self._request("GET", "users", name)

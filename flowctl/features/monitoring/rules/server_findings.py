@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
-from flowctl.base.text.formatting import size
+from flowctl.base.text.formatting import first_of, plural, size
 from flowctl.features.alerts.rules.alert_rules import MOST_LAG
 from flowctl.features.monitoring.rules.members import (
     CLOSED_PORTS,
@@ -29,6 +29,8 @@ SYNCHRONIZE = (
 _REPAIR = 'start it, or replace it: see "High availability" in docs/reference/servers.md'
 BROKER = "rabbitmq"
 """The object of the alert about nodes of RabbitMQ that wait for an absent one."""
+_REPLICAS = 3
+"""Those that a queue needs to survive the loss of one node."""
 _UNITS = {POSTGRES: "patroni", PATRONI: "patroni", ETCD: "etcd", RABBITMQ: "rabbitmq-server"}
 _FORCE_BOOT = (
     "sudo sh -c 'systemctl stop rabbitmq-server; rabbitmqctl force_boot; "
@@ -100,6 +102,22 @@ def waiting_broker(members: Sequence[Member]) -> Finding | None:
         "are lost, with the messages in those queues"
     )
     return Finding(CHECK, Severity.ERROR, text, remedy)
+
+
+def of_replicas(replicas: Mapping[str, Sequence[str]], nodes: Sequence[str]) -> Iterator[Finding]:
+    """Yield the queues with too few replicas, by the node that could have a further one.
+
+    `replicas` has the nodes of each queue. A node that is only stopped keeps its replicas.
+    """
+    lacking: dict[str, list[str]] = {}
+    for queue, own in sorted(replicas.items()):
+        others = sorted(set(nodes) - set(own))
+        for node in others[: max(0, _REPLICAS - (len(nodes) - len(others)))]:
+            lacking.setdefault(node, []).append(queue)
+    for node, queues in sorted(lacking.items()):
+        text = f"no replica on {node} for {plural(len(queues), 'queue')}: {first_of(queues)}"
+        remedy = f"on a host of RabbitMQ, while that node runs: rabbitmq-queues grow {node} all"
+        yield Finding("replicas", Severity.WARNING, text, remedy)
 
 
 def unchecked(members: Sequence[Member]) -> Iterator[Finding]:

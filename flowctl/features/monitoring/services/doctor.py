@@ -91,6 +91,7 @@ def _cluster(control: Control, management: str | None, *, with_broker: bool) -> 
     survey = servers.survey(control, management, servers.THOROUGH, with_failover=True)
     results = checks.run(replace(observation, members=survey.members))
     results += _unchecked_members(control, survey)
+    results += servers.check_replicas(control, survey.nodes, management, servers.THOROUGH)
     running = sum(agent.status is AgentStatus.RUNNING for agent in observation.agents)
     leader = observation.leader
     passed = {

@@ -9,7 +9,7 @@ from __future__ import annotations
 import socket
 import ssl
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from functools import partial
 from math import inf
@@ -24,7 +24,8 @@ from flowctl.base.clock import SystemClock, within
 from flowctl.base.config import passwords
 from flowctl.base.config.addresses import nodes_of
 from flowctl.errors import BrokerUnavailable, Denied, FlowError, StateMissing
-from flowctl.features.monitoring.rules import members
+from flowctl.features.monitoring.rules import members, server_findings
+from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.servers import (
     ETCD,
     PATRONI,
@@ -37,7 +38,7 @@ from flowctl.model.cluster.servers import (
     place_of,
 )
 from flowctl.services.control import Control, LazyBroker
-from flowctl.services.queues import broker_policies
+from flowctl.services.queues import broker_policies, queues
 
 QUICK = 1.5
 THOROUGH = 4.0
@@ -59,6 +60,8 @@ class Survey(Struct, frozen=True, kw_only=True):
     """The servers at one moment."""
 
     members: tuple[Member, ...] = ()
+    nodes: tuple[BrokerNode, ...] = ()
+    """Those of RabbitMQ, if its management API has listed them."""
     management_error: FlowError | None = None
     """Why the management API has not listed the nodes of RabbitMQ, if it was requested to."""
 
@@ -83,7 +86,25 @@ def survey(
     listed = (*database, *broker.members)
     installed = {member.hostname for member in database if member.is_installed}
     listed = tuple(replace(member, is_installed=member.hostname in installed) for member in listed)
-    return Survey(members=listed, management_error=broker.management_error)
+    return replace(broker, members=listed)
+
+
+def check_replicas(
+    control: Control, nodes: Sequence[BrokerNode], management: str | None, timeout: float
+) -> list[Finding]:
+    """Return the queues of flowctl that lack a replica; none if they cannot be read in time."""
+    if management is None or len(nodes) < 2:
+        return []
+    from flowctl.broker.rabbit.management.management import RabbitAccounts
+
+    url = passwords.renew_url(control.settings.paths.passwords, control.settings.broker)
+    try:
+        replicas = RabbitAccounts(url, management, timeout).replicas()
+        own = queues.model_queue_names(control)
+    except (FlowError, DecodeError):
+        return []
+    replicas = {queue: names for queue, names in replicas.items() if queue in own}
+    return list(server_findings.of_replicas(replicas, [node.name for node in nodes]))
 
 
 def recent_members(control: Control) -> tuple[Member, ...]:
@@ -221,7 +242,8 @@ def _begin_broker(
         if isinstance(nodes, FlowError):
             listed = members.of_broker(_results(responses), [])
             return Survey(members=tuple(listed), management_error=nodes)
-        return Survey(members=tuple(members.of_broker(_results(responses), nodes)))
+        listed = members.of_broker(_results(responses), nodes)
+        return Survey(members=tuple(listed), nodes=tuple(nodes))
 
     return finish
 

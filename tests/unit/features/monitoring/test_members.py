@@ -102,6 +102,15 @@ def test_no_forced_boot_if_all_hosts_run_or_a_node_works(postgres: str, rabbitmq
     assert server_findings.waiting_broker(installed(postgres=postgres, rabbitmq=rabbitmq)) is None
 
 
+def test_queues_that_lack_a_replica_are_named_with_the_node_to_add() -> None:
+    replicas = {"a": ["n1", "n2", "n3"], "b": ["n1", "n2"], "c": ["n1", "n2", "removed"]}
+    for names in (["n1", "n2", "n3"], ["n1", "n2", "n3", "n4", "n5"]):
+        (finding,) = server_findings.of_replicas(replicas, names)
+        assert finding.text == "no replica on n3 for 2 queues: b, c"
+        assert finding.remedy.endswith("rabbitmq-queues grow n3 all")
+    assert not list(server_findings.of_replicas(replicas, ["n1", "n2"]))
+
+
 def test_a_member_that_refuses_the_login_is_not_left_out() -> None:
     listed = [
         Member(service=POSTGRES, host="db1", role="primary"),
