@@ -111,7 +111,7 @@ class _Client:
     def __call__(self, *_: Any, **__: Any) -> NoReturn:
         raise RuntimeError(
             "a task has no access to the cluster, so it cannot use Flow; "
-            "send with the task of an App (other.send(...)), or connect the sockets with a plug"
+            "send with the task of an App (other.send(...)), or return a composition"
         )
 
     __enter__ = __exit__ = __call__

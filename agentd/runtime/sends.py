@@ -349,7 +349,7 @@ class Sends(sending.Dispatcher):
         if task.app.name not in own_apps:
             raise RuntimeError(
                 f'cannot send to {task.app.name}/{task.socket}: a task of "{place["home"]}" '
-                "sends only within its network; connect the networks with a plug"
+                "sends only within its app; to reach another app, use `app.plug()`"
             )
         prefix = place["prefix"]
         declared = self.tasks[0].processor if self.tasks else ""

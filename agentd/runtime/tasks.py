@@ -80,7 +80,7 @@ class Task:
             name = self._replacing_none
             self._replacing_none = ""
             sys.stderr.write(
-                f'warning: None from a plug or a canvas means "no input", so `{name}` has its '
+                f'warning: None from the previous task means "no input", so `{name}` has its '
                 "default; to receive None, remove that default; to ignore the input, add a first "
                 "parameter `_=None`\n"
             )

@@ -31,7 +31,7 @@ def app_of(composition: Composition[Any]) -> Any:
     if len(names) > 1:
         raise InvalidInput(
             f"a composition has the tasks of one app, not of {' and '.join(sorted(names))}",
-            remedy="connect the networks with a plug",
+            remedy="to reach another app, use `app.plug()`",
         )
     return composition.app
 

@@ -164,7 +164,7 @@ class Flow:
         paths = webhook_addresses.paths(control, record.network)
         if record.name not in paths:
             raise InvalidInput(
-                f"{record.name} is not a webhook", remedy="add `webhook` to the socket"
+                f"{record.name} is not a webhook", remedy="set the option `webhook` of the task"
             )
         return paths[record.name]
 

@@ -432,17 +432,29 @@ def missed_deadline(time: Time | None, stopped: Sequence[str]) -> Failure:
 
 
 def describe_path(program: Node, path: Path) -> str:
-    """Return a position in readable form.
+    """Return a position in readable form. Steps and items are counted from 1, as in a trace.
 
     >>> inner = Parallel(branches=(Step(socket="a.x"), Step(socket="b.y")))
     >>> describe_path(Pipeline(steps=(inner,)), (0, 1))
-    'pipeline[0].parallel[1] (b.y)'
+    'step 1, item 2 (b.y)'
     """
-    words = []
+    labels = []
     node = program
     for index in path:
-        is_final = isinstance(node, Funnel) and index == len(node.branches)
-        if not isinstance(node, Deadline):  # the word would suggest that it has passed
-            words.append(f"{name_of(node)}{'.final' if is_final else f'[{index}]'}")
+        labels.append(_label_of_child(node, index))
         node = _child(node, index)
-    return f"{'.'.join(words)} ({name_of(node)})" if words else name_of(node)
+    position = ", ".join(filter(None, labels))
+    if not isinstance(node, Step):
+        return position or "composition"
+    return f"{position} ({node.socket})" if position else node.socket
+
+
+def _label_of_child(node: Node, index: int) -> str:
+    """Return what a child is to its node; empty for the body of a guard or a deadline."""
+    if isinstance(node, Guard | Deadline):
+        return "handler" if index == HANDLER else ""
+    if isinstance(node, Funnel) and index == len(node.branches):
+        return "final step"
+    if isinstance(node, Segment):
+        return f"chunk {index + 1}"
+    return f"step {index + 1}" if isinstance(node, Pipeline) else f"item {index + 1}"

@@ -157,9 +157,7 @@ def test_canvases_in_recipes(scene: Stage) -> None:
 def test_failure_names_its_branch_and_can_be_repaired(scene: Stage) -> None:
     with Flow("sums") as flow:
         handle = parallel(flow.a.inc, flow.b.inc | flow.a.brittle, flow.b.inc).send(1)
-        with pytest.raises(
-            CallFailed, match=r"parallel\[1\]\.pipeline\[1\] \(a\.brittle\)"
-        ) as process:
+        with pytest.raises(CallFailed, match=r"item 2, step 2 \(a\.brittle\)") as process:
             handle.result(TIMEOUT)
         assert "ValueError: not 2" in process.value.traceback
         kept = parallel(flow.a.inc, flow.a.brittle, errors="keep")(1, timeout=TIMEOUT)

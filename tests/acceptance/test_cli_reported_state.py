@@ -106,7 +106,7 @@ def test_apply_waits_until_a_running_worker_uses_a_new_plug(live: Command, netwo
     finally:
         os.kill(worker["pid"], signal.SIGCONT)
     assert answer.code != 0
-    assert "the workers of words have not read its plugs yet" in answer.err
+    assert "the workers of words have not read the change yet" in answer.err
     live.ok("apply", "-", "--wait", "-y", stdin=recipe)
     live.ok("call", "shop/words.shout", '"a"')
     queue = "shop.words.shout-off.take" if network == "shop" else "desk.shop.words.shout-off.take"

@@ -182,7 +182,7 @@ def test_gate_step_blocks_or_ends_its_canvas(cluster: Cluster) -> None:
         for root in roots:
             assert json.loads(net.command("result", root, "--wait")) == {"ok": True}
         done = cluster.invoke("-n", "steps", "call", "g.in | t.keep", '{"ok": false}')
-        assert "rejected: pipeline[0] (g.in): the gate did not let it pass" in done.stderr
+        assert "rejected: step 1 (g.in): the gate did not let it pass" in done.stderr
         assert done.returncode != 0
 
 

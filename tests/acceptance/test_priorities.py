@@ -127,7 +127,7 @@ def test_an_expired_call_fails_and_its_dead_letter_runs(
         ("p.note --priority urgent", "expected high, normal or low"),
         ("p.note --expires soon", "invalid expires"),
         ("p.note --expires 1m --delay 1h", "before it can start"),
-        ("q.first|p.note --expires 1m", "a canvas cannot expire"),
+        ("q.first|p.note --expires 1m", "a composition cannot expire"),
     ],
 )
 def test_invalid_options_are_refused(cluster: Cluster, words: str, message: str) -> None:

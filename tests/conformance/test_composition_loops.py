@@ -83,7 +83,7 @@ def test_a_failed_round_fails_the_loop_and_its_retry_continues(
 ) -> None:
     BROKEN.add("page 3")
     handle = page.send(0, 5)
-    with pytest.raises(CallFailed, match=r"ValueError: pipeline\[0\] \(tasks.work\): page 3"):
+    with pytest.raises(CallFailed, match=r"ValueError: step 1 \(tasks.work\): page 3"):
         handle.result()
     (step,) = flow.failures()
     if named == "step without its dead letter":

@@ -174,7 +174,7 @@ def test_failed_branch_fails_the_canvas_and_is_named(store: Store) -> None:
     root = store.traffic.calls.get("root")
     assert root.status is CallStatus.FAILED
     assert root.failure
-    assert root.failure.message == "parallel[1].pipeline[0] (b.mark): bad row"
+    assert root.failure.message == "item 2, step 1 (b.mark): bad row"
     assert root.failure.traceback == BAD.traceback
     assert store.traffic.calls.get(good.message.id).status is CallStatus.FINISHED
     assert store.traffic.runs.state("run").has_ended
@@ -203,7 +203,7 @@ def test_a_canvas_shows_the_failure_that_remains(store: Store) -> None:
     conclude(store, failure_commit(bad), failure_commit(worse))
     store.traffic.retries.reopen([bad.message.id])
     conclude(store, success_commit(bad))
-    assert store.traffic.calls.get("root").failure.message == "parallel[1] (b.mark): bad row"
+    assert store.traffic.calls.get("root").failure.message == "item 2 (b.mark): bad row"
 
 
 def test_duplicate_of_a_failed_step_that_returns_keeps_the_failure(store: Store) -> None:
@@ -250,7 +250,7 @@ def test_unsendable_result_fails_the_canvas(store: Store) -> None:
     root = store.traffic.calls.get("root")
     assert root.failure
     assert root.failure.type == "TooLarge"
-    assert "pipeline[1] (b.mark): its input cannot be sent" in root.failure.message
+    assert "step 2 (b.mark): its input cannot be sent" in root.failure.message
 
 
 def test_oversized_result_fails_the_canvas_and_the_failure_is_forwarded(
@@ -322,7 +322,7 @@ def test_individually_cancelled_step_fails_the_canvas(store: Store) -> None:
     root = store.traffic.calls.get("root")
     assert root.failure
     assert (root.status, root.failure.type) == (CallStatus.FAILED, "cancelled")
-    assert root.failure.message == "parallel[1] (a.mark): a person cancelled it"
+    assert root.failure.message == "item 2 (a.mark): a person cancelled it"
 
 
 def start_nested(store: Store) -> tuple[Outgoing, Outgoing]:
@@ -367,7 +367,7 @@ def test_recipe_canvas_reports_its_failure_once(store: Store) -> None:
     one, two = starts(store, parallel(step(), step()), exit="shop.flow.complete")
     assert conclude(store, failure_commit(one)) == []
     (end,) = conclude(store, failure_commit(two))
-    assert json.loads(end.message.body)["message"] == "parallel[0] (a.mark): bad row"
+    assert json.loads(end.message.body)["message"] == "item 1 (a.mark): bad row"
 
 
 def test_state_of_a_failed_canvas_is_deleted_with_its_record(store: Store) -> None:

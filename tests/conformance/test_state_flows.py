@@ -150,9 +150,9 @@ def test_processors_are_found_by_name(store: Store) -> None:
 def test_name_in_several_networks_must_be_qualified(store: Store) -> None:
     apply(store, shop())
     apply(store, shop(name="stock"))
-    with pytest.raises(InvalidInput, match="several networks: shop, stock") as caught:
+    with pytest.raises(InvalidInput, match="several apps: shop, stock") as caught:
         store.flows.processor("parse")
-    assert caught.value.remedy == "use NETWORK/parse"
+    assert caught.value.remedy == "use APP/parse"
     assert store.flows.socket("stock/parse.rows").queue == "stock.parse.rows"
     assert store.flows.plug("parse.rows-store.save", "stock").queue.startswith("stock.")
     assert [socket.name for socket in store.flows.sockets("stock", "parse")] == [

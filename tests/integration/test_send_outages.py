@@ -165,7 +165,7 @@ def test_plain_sends_need_no_database(
     for subject, send in {
         "a delay": lambda: tasks.other.send(1, delay="1h"),
         "a large value": lambda: tasks.other.send("x" * 17_000_000),
-        "a canvas": lambda: pipeline(tasks.first, tasks.other).send(1),
+        "a composition": lambda: pipeline(tasks.first, tasks.other).send(1),
         "a call that waits for its result": lambda: tasks.other(1),
         "tasks.unused has no queue, and to create it": lambda: tasks.unused.send(1),
     }.items():

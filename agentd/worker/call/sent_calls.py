@@ -176,7 +176,7 @@ def target_of(send: Send, network: str, queues: Mapping[str, QueueName], names: 
         )
     near = nearest(socket, list(queues))
     raise NoTarget(
-        f'cannot send to "{socket}": network {network} has no such socket'
+        f'cannot send to "{socket}": {network} has no such task'
         + (f' (the nearest is "{near}")' if near else "")
         + "; if it is new, apply the app again, with its module in `include`"
     )

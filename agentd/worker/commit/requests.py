@@ -177,7 +177,7 @@ def _recorded_input(control: Control, network: str, run_id: str) -> tuple[str, V
     if control.store.renaming.history().present(
         queue_prefix(first.network), first.received_at
     ) != queue_prefix(network):
-        raise Refused(f"this run began in another network, {first.network}")
+        raise Refused(f"this run began in {first.network}, not in {network}")
     return first.socket, given
 
 

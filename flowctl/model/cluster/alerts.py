@@ -21,7 +21,7 @@ METRICS: dict[str, dict[str, str]] = {
         "stalled": "seconds for which its work has not moved, once that is unusually long",
     },
     "task": {"failing_attempts": "failed attempts while most fail, and are retried or caught"},
-    "network": {"unhandled": "runs that failed without a dead letter or an error plug"},
+    "network": {"unhandled": "runs that failed without a dead letter or a handler"},
     "agent": {
         "cpu": "percent",
         "memory": "percent",

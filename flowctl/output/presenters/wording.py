@@ -21,7 +21,7 @@ _NAMING_KINDS = {
     "versions": ("result",),
     "events": ("kind",),
     "queue": ("role", "reason"),
-    "queues": ("role", "reason"),
+    "queues": ("role", "reason", "note"),
 }
 """For each kind of sheet or table, the keys whose values name kinds of objects."""
 _KIND = re.compile(r"(^|; |, (?=\w+/))(network|socket)(?=[ /]|$)")
@@ -68,6 +68,7 @@ def sheet(control: Control, details: Sheet) -> Sheet:
         tables=tuple(
             (title_of_sockets if title == "Sockets" else title, _table(listed, words))
             for title, listed in details.tables
+            if listed.rows or not title.startswith("Plugs")
         ),
         texts=tuple(
             (title, _sentences(text, words) if details.kind == "change" else text)
@@ -174,6 +175,8 @@ def _column(column: Column, listed: Table, words: Words) -> Column:
         return replace(column, title="FUNCTION")
     if (listed.kind, column.key) == ("runs", "socket") and _has_column(listed, "task"):
         return replace(column, title="FULL NAME")
+    if column.key in ("plug", "plugs"):
+        return replace(column, title=column.title.replace("PLUG", "CONNECTION"))
     if not _is_titled_by_kind(column):
         return column
     titles = [other.title.lower() for other in listed.columns]

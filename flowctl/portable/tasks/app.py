@@ -283,7 +283,7 @@ class Sender(Composable[P, R]):
             name = self._task.name
             raise TypeError(
                 f"{name}(): only a composition can have a `deadline`; send or return "
-                f"{name}.options(deadline=...).s(...), which does not use the plugs of the task"
+                f"{name}.options(deadline=...).s(...), a composition of one step"
             )
         return self._options
 

@@ -18,7 +18,7 @@ DEEPEST = 200
 """The limits of a canvas, which a composition checks while it is built."""
 NOT_DEBOUNCED = (
     "`debounce` does not apply to a step, because its composition needs each result;"
-    " to debounce the calls, send them or connect the task with a plug"
+    " to debounce the calls, send them instead"
 )
 NOT_JOINED = (
     "a step does not wait in the `join` of its task; to wait for the other values, "

@@ -108,7 +108,7 @@ def send(
         NotFound: there is no such socket.
         Refused: the key belongs to a cancelled canvas, or to other work.
     """
-    with sending(control, len(payloads)), needing_database(control, "a canvas"):
+    with sending(control, len(payloads)), needing_database(control, "a composition"):
         begun = prepare(control, program, payloads, options, network=network, first=first)
         start(control, begun)
     return begun.ids()
@@ -141,8 +141,8 @@ def prepare(
         NotFound: there is no such socket.
     """
     if options.lifetime:
-        remedy = "set `queue: {ttl: ...}` on its sockets"
-        raise InvalidInput("a canvas cannot expire", remedy=remedy)
+        remedy = "set `queue: {ttl: ...}` on its tasks"
+        raise InvalidInput("a composition cannot expire", remedy=remedy)
     program, home, known = resolve_canvas(control, whole(program), network)
     payloads = sendable(control, home, payloads)
     now = control.clock.now()
@@ -332,10 +332,10 @@ def check(program: Node) -> None:
     """
     for count, (depth, node) in enumerate(nodes(program)):
         if depth > DEEPEST:
-            raise InvalidInput(f"the canvas is nested more than {DEEPEST} levels deep")
+            raise InvalidInput(f"the composition is nested more than {DEEPEST} levels deep")
         if count >= MOST_NODES:
             raise InvalidInput(
-                f"this canvas has more than {MOST_NODES:,} steps",
+                f"this composition has more than {MOST_NODES:,} steps",
                 remedy="use a segment to make many calls of one step",
             )
         if isinstance(node, Segment) and node.size < 1:

@@ -179,7 +179,7 @@ def _prepare_urgency(control: Control, socket: Socket, messages: Sequence[Messag
     with suppress(Unavailable), within(_NOTE_TIMEOUT):
         account = control.store.accounts.cached
         if messages[0].priority and account and account.role is Role.CALLER:
-            remedy = "set `priority` on the socket, or call it over HTTP"
+            remedy = "set `priority` on the task, or call it over HTTP"
             raise Denied(f"{account.name} is a caller, and cannot set a priority", remedy=remedy)
         if messages[0].expires:
             control.store.queue_traits.note_expiring(socket.queue)

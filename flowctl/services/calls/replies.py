@@ -428,7 +428,7 @@ class Requester(ProcessBound):
             NotFound: there is no such socket.
         """
         control = self._control
-        with sending(control, len(payloads)), needing_database(control, "a canvas"):
+        with sending(control, len(payloads)), needing_database(control, "a composition"):
             self._listen()  # before the first message that expects a reply
             begun = canvases.prepare(
                 control,

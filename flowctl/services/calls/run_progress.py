@@ -61,7 +61,7 @@ class RunProgress:
             return ConditionState(True, self._describe_end(state))
         if state.status is RunStatus.UNKNOWN:
             raise Denied(
-                f"run {state.id} continues at sockets that this account may not read",
+                f"run {state.id} continues at tasks that this account may not read",
                 remedy="wait for the result of a call, or use an account that may read",
             )
         if state.awaited and state.is_at_rest:

@@ -32,7 +32,7 @@ def is_stream(socket: Socket) -> bool:
 
 def no_stream(socket: Socket) -> Refused:
     """Return the error for an iteration over a socket that is no stream."""
-    remedy = "set `stream: true` on the socket of a generator, or read the result"
+    remedy = "set the option `stream` of a task that yields, or read the result"
     return Refused(f"{socket.name} is not a stream", remedy=remedy)
 
 

@@ -156,7 +156,9 @@ def read(socket: Socket, headers: Headers, body: bytes) -> Delivery | Verificati
 
 def _webhook(socket: Socket) -> Webhook:
     if socket.spec.webhook is None:
-        raise Refused(f"{socket.name} is not a webhook", remedy="add `webhook` to the socket")
+        raise Refused(
+            f"{socket.name} is not a webhook", remedy="set the option `webhook` of the task"
+        )
     return socket.spec.webhook
 
 

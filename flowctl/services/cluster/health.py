@@ -188,7 +188,7 @@ def _check_processors(
     late = [processor for processor in current if _is_served_by_old(control, processor, since)]
     sentence = "the workers of {} are being replaced"
     if not late and (names := _with_old_plugs(control, current)):
-        sentence = "the workers of {} have not read its plugs yet"
+        sentence = "the workers of {} have not read the change yet"
         late = [processor for processor in current if processor.name in names]
         if not late:  # a sender in another network
             return waiting.ConditionState(False, sentence.format(names[0]))
@@ -204,9 +204,7 @@ def _check_processors(
         if calls:
             state = waiting.ConditionState(False, calls)
             return _find_blocked(control, [(processor, state)]) or state
-    return waiting.ConditionState(
-        True, _summarize_statuses(working) or "the network has no processors"
-    )
+    return waiting.ConditionState(True, _summarize_statuses(working) or "it has no processors")
 
 
 def _with_calls(

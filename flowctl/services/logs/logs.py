@@ -31,6 +31,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.networks.naming import nearest
 from flowctl.model.networks.short_names import shortest_names
+from flowctl.services import object_names
 from flowctl.services.control import Control
 
 MOST_BYTES = 4_000_000
@@ -169,8 +170,9 @@ def restrict_filter(control: Control, log_filter: Filter) -> Filter:
     if not network:
         names = [visible.name for visible in control.store.flows.networks()] or control.networks
         if len(names) > 1:
-            remedy = "add -n NETWORK"
-            raise InvalidInput(f"there are several networks: {first_of(names)}", remedy=remedy)
+            noun = object_names.words(control).network
+            remedy = f"add -n {noun.upper()}"
+            raise InvalidInput(f"there are several {noun}s: {first_of(names)}", remedy=remedy)
         network = names[0]
     if not covers(control.networks, network):
         raise NotFound("network", network)

@@ -133,5 +133,5 @@ def _members(control: Control, network: str) -> list[Processor]:
         processor for processor in members if processor.requested_status is not Desired.REMOVED
     ]
     if not members:
-        raise Refused(f"network {network} has no processors that can be changed")
+        raise Refused(f"{network} has no processors that can be changed")
     return members

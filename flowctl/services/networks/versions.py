@@ -56,7 +56,7 @@ def address(control: Control, text: str) -> VersionAddress:
     """
     name, at, number = text.partition("@")
     if at and not (number.isascii() and number.isdigit()):
-        raise InvalidInput(f'invalid version "{text}"', remedy="write NETWORK@NUMBER: shop@12")
+        raise InvalidInput(f'invalid version "{text}"', remedy="write APP@NUMBER: shop@12")
     head, slash, rest = name.partition("/")
     kind = _KINDS.get(head, "") if slash else "network"
     name = rest if slash and kind else name

@@ -42,7 +42,7 @@ def sentence(queue: QueueName, runs: Sequence[str]) -> str:
     verb = "needs" if len(runs) == 1 else "need"
     return (
         f"{plural(len(runs), 'open run')} still {verb} {socket_of(queue)}"
-        f" for a composition or canvas: {first_of([run[:12] for run in runs])}"
+        f" for a composition: {first_of([run[:12] for run in runs])}"
     )
 
 

@@ -360,7 +360,8 @@ def move(
         raise InvalidInput("source and target are the same queue")
     if target not in model_queue_names(control):
         raise Refused(
-            f"{target} has no consumer: its socket or plug was removed", remedy="flowctl ls queues"
+            f"{target} has no consumer: its task or connection was removed",
+            remedy="flowctl ls queues",
         )
     named = full_ids(control, source, ids) or None
     ensure(control, [source, target])

@@ -92,7 +92,7 @@ def check_can_end(control: Control, queue: QueueName) -> None:
 
 def end_orphaned(control: Control, queue: QueueName, pages: Iterable[Sequence[Message]]) -> None:
     """End the calls of messages in a queue without a consumer."""
-    reason = f"its socket or plug was removed; the message stays in {queue}"
+    reason = f"its task or connection was removed; the message stays in {queue}"
     _end(control, queue, pages, Failure(type=REMOVED, message=reason))
 
 

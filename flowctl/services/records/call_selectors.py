@@ -121,7 +121,7 @@ def _address(control: Control, text: str, every: list[Processor]) -> VersionAddr
     name, _, number = text.partition("@")
     if not (versions.is_address(text) and len(number) < 10 and int(number)):
         raise InvalidInput(
-            f'invalid version "{text}"', remedy="write NETWORK/PROCESSOR@NUMBER: shop/price@7"
+            f'invalid version "{text}"', remedy="write APP/PROCESSOR@NUMBER: shop/price@7"
         )
     if not has_network(name) and all(candidate.network != name for candidate in every):
         processor = control.store.flows.processor(name, control.settings.network)

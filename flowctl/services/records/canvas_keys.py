@@ -53,7 +53,7 @@ def check(control: Control, call_id: CallId, sockets: Sequence[Socket]) -> bool:
         return True
     tasks = first_of(sorted(socket_of(name) for name in earlier)) if earlier else "no task"
     message = f"nothing was sent: the key belongs to run {call_id}, which calls {tasks}"
-    remedy = "all compositions and canvases of a network share their keys; name the work in the key"
+    remedy = "all compositions of an app share their keys; name the work in the key"
     if earlier - current and current - earlier:
         raise Refused(message, remedy=remedy)
     send_warnings.warn(f"{message}; {remedy}")

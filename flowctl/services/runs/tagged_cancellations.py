@@ -165,7 +165,7 @@ def unread_warning(control: Control, selector: Selector, runs: Sequence[OpenRun]
             tasks = first_of(sorted(name for name, count in waiting.items() if count))
             return (
                 f"waiting calls of {tasks} are not cancelled if only their input has the tag and "
-                "a task, a plug or a schedule has sent them; cancel these by their IDs"
+                "a task or a schedule has sent them; cancel these by their IDs"
             )
     return ""
 

@@ -167,7 +167,7 @@ def find(
     if len(matches) > 1:
         networks = ", ".join(sorted(cast("Any", match).network for match in matches))
         raise InvalidInput(
-            f'{kind} "{name}" is in several networks: {networks}', remedy=f"use NETWORK/{name}"
+            f'{kind} "{name}" is in several apps: {networks}', remedy=f"use APP/{name}"
         )
     return matches[0]
 

@@ -164,7 +164,7 @@ class Flows(Repository):
         lock_desired_state(self.database)
         socket = flow_queries.socket(self.database, name, network)
         if socket.spec.webhook is None:
-            raise Refused(f"{name} is not a webhook", remedy="add `webhook` to the socket")
+            raise Refused(f"{name} is not a webhook", remedy="set the option `webhook` of the task")
         bump_revision(self.database, network)
         record(self.database, "socket", name, "updated", "address", network)
         return webhook_addresses.replace(self.database, socket.id, socket.spec)

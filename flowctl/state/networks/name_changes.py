@@ -181,7 +181,7 @@ def _refuse_in_use(database: Database, name: QueueName, present: str) -> None:
         )
     if canvas := _find_open_canvas(database, name):
         raise Refused(
-            f"{renamed}, to which the canvas {canvas} may still send a step",
+            f"{renamed}, to which the composition {canvas} may still send a step",
             remedy=f"let it finish, choose another name, or end it: flowctl cancel --run {canvas}",
         )
     if _has_messages_to_move(database, name):

@@ -46,7 +46,7 @@ def rename(database: Database, old: Address, new: Address) -> None:
     for processor in callers:
         if not is_visible(database, processor.network):
             raise _hidden_refusal(
-                f"a canvas that you cannot see calls sockets of {old.rstrip('/.')}"
+                f"a composition that you cannot see calls tasks of {old.rstrip('/.')}"
             )
         _rename_steps(database, processor, old, new)
     for network in sorted(_networks(plugs, callers)):

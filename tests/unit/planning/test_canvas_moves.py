@@ -150,9 +150,9 @@ def test_patterns_that_treat_failures_as_values(
 
 def test_position_is_described_in_words() -> None:
     tree = pipeline(step(), funnel(step(), segment(step("b.mark"), 3), final=step("c.list")))
-    assert describe_path(tree, (1, 1, 4)) == "pipeline[1].funnel[1].segment[4] (b.mark)"
-    assert describe_path(tree, (1, 2)) == "pipeline[1].funnel.final (c.list)"
-    assert describe_path(tree, ()) == "pipeline"
+    assert describe_path(tree, (1, 1, 4)) == "step 2, item 2, chunk 5 (b.mark)"
+    assert describe_path(tree, (1, 2)) == "step 2, final step (c.list)"
+    assert describe_path(tree, ()) == "composition"
 
 
 def test_step_has_no_children() -> None:

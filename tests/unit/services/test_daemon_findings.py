@@ -97,7 +97,7 @@ def test_a_worker_that_is_older_than_its_agent_is_named(control: Control) -> Non
     store.worker_reports.confirm(process, 60)
     assert column(control, "worker", "release") == [flowctl.__version__]
     text = f"1 worker with an older release ({flowctl.__version__}) than the agent: {WORKER}"
-    assert sentences(control, "versions") == [f"{text}; flowctl restart network shop"]
+    assert sentences(control, "versions") == [f"{text}; flowctl restart app shop"]
     store.hosts.put([Host(address="h1")])
     assert sentences(control, "versions") == [f"{text}; flowctl host upgrade @all"]
     stores.beat(store, "h1", version=flowctl.__version__)

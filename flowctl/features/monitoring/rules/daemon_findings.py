@@ -84,7 +84,7 @@ def outdated_workers(
         names = first_of([worker.name for worker in network_workers])
         count = plural(len(network_workers), "worker")
         text = f"{count} with an older release ({releases}) than the agent: {names}"
-        remedy = f"flowctl restart network {network}"
+        remedy = f"flowctl restart app {network}"
         if all(worker.agent in installed for worker in network_workers):
             remedy = "flowctl host upgrade @all"
         yield Finding(RELEASES, Severity.NOTICE, text, remedy, network=network)

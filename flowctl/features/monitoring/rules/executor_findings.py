@@ -30,7 +30,7 @@ def of_executors(processor: Processor, workers: Sequence[Worker]) -> Iterator[Fi
     ]
     if repeats := sum(report.memory_repeats for report in reports):
         text = (
-            f"{processor.name}: `memory` has killed and repeated {plural(repeats, 'call')} "
+            f"{processor.address}: `memory` has killed and repeated {plural(repeats, 'call')} "
             "in the last hour"
         )
         remedy = "set `replace_after: {memory: SIZE}` below `memory`, or raise `memory`"
@@ -43,7 +43,7 @@ def of_executors(processor: Processor, workers: Sequence[Worker]) -> Iterator[Fi
 
 def _of_early_replacements(processor: Processor, peak: int) -> Finding:
     text = (
-        f"{processor.name}: executors are replaced after every call, "
+        f"{processor.address}: executors are replaced after every call, "
         f"because the import and one call take {size(peak)}"
     )
     is_own = processor.spec.replace_after.memory
@@ -54,17 +54,19 @@ def _of_early_replacements(processor: Processor, peak: int) -> Finding:
 def _of_forks(processor: Processor, reports: Sequence[ForkReport]) -> Finding:
     if inherited := max(report.inherited for report in reports):
         text = (
-            f"{processor.name}: the import leaves {inherited}; forked executors share "
+            f"{processor.address}: the import leaves {inherited}; forked executors share "
             "connections and files, and lose threads"
         )
         return about(processor, text, _CELERY_REMEDY)
     if obstacles := max(report.obstacles for report in reports):
-        text = f"{processor.name}: executors are not forked, because the import leaves {obstacles}"
+        text = (
+            f"{processor.address}: executors are not forked, because the import leaves {obstacles}"
+        )
         return about(processor, text, _CELERY_REMEDY if processor.spec.source.celery else _REMEDY)
     memory = size(sum(report.saved_bytes for report in reports))
     seconds = duration(sum(report.saved_seconds for report in reports))
     text = (
-        f"{processor.name}: each executor imports the code; forks would save up to {memory} "
+        f"{processor.address}: each executor imports the code; forks would save up to {memory} "
         f"of memory, and {seconds} of CPU time at each deploy"
     )
     return about(processor, text, "set `fork_executors: true`")

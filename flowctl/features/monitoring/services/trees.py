@@ -116,7 +116,7 @@ def _owner(control: Control, queue: QueueName) -> str:
         (queue_row for queue_row in queues.rows_of(control) if queue_row.name == queue), None
     )
     if row is None:
-        raise NotFound("queue", queue, remedy="its socket or plug was removed")
+        raise NotFound("queue", queue, remedy="its task or connection was removed")
     plug = next((p for p in control.store.flows.plugs(row.network) if p.queue == queue), None)
     return address_of(row.network, plug.spec.target if plug else row.owner)
 

@@ -19,11 +19,11 @@ _REASONS = {
     "`flowctl replay ID` repeats one again",
     Skip.UNFINISHED: "not ended yet",
     Skip.CANCELLED: "cancelled, or failed in a cancelled run",
-    Skip.CANVAS: "a step of a composition or canvas, whose later steps would not run; "
+    Skip.CANVAS: "a step of a composition, whose later steps would not run; "
     "replay the first call of the run, or send it again",
     Skip.JOIN: "a join would pair the result with a value of another run; "
     "give the join `by: run`, or replay the first call of the run",
-    Skip.REMOVED: "the socket was removed",
+    Skip.REMOVED: "the task was removed",
     Skip.NO_INPUT: "the input is not recorded; `flowctl replay ID --input`",
 }
 _SOCKETS = 30
