@@ -379,9 +379,8 @@ def serve(name: str) -> None:
                 import_module(module.name)
     for daemon in ("agentd", "schedulerd"):
         import_module(f"{daemon}.__main__")
-    for lazy in ("tabulate", "typer._click.decorators"):  # most commands import them later
-        with suppress(ModuleNotFoundError):  # typer has its own click since 0.26
-            import_module(lazy)
+    with suppress(ModuleNotFoundError):  # typer has its own click since 0.26
+        import_module("typer._click.decorators")  # most commands import it later
     _build_commands()
     _read_all_tables()
     server = Server(name)

@@ -1,7 +1,7 @@
 """Output of commands: data in the requested format to stdout, messages to stderr.
 
-A `Table` is a listing, a `Sheet` the details of one object, and a *document* their JSON form
-(`render/basics/table.py`). The formats *for programs* are all but `table` and `wide`.
+A `Table` is a listing, a `Sheet` the details of one object, and a `Document` the JSON form of
+either (`render/basics/table.py`).
 """
 
 from __future__ import annotations
@@ -9,13 +9,10 @@ from __future__ import annotations
 import io
 import json
 import sys
-import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from importlib import import_module
 from itertools import chain
 from pathlib import Path
-from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
@@ -46,8 +43,8 @@ if TYPE_CHECKING:
     from typer import Context
 
 _COLORS = {Tone.GOOD: "32", Tone.WARN: "33", Tone.BAD: "31", Tone.DIM: "90"}
-_LEAST_FILLING = 20
-_OTHER = lazy_compile(r"[^\x00-\x7f]")
+_MIN_LAST_COLUMN_WIDTH = 20
+_NON_ASCII = lazy_compile(r"[^\x00-\x7f]")
 """Non-ASCII characters; in JSON and YAML output they occur only in quoted text."""
 
 
@@ -65,7 +62,7 @@ def emit_json(text: str) -> None:
     """Write JSON to stdout; escape control characters and, without UTF-8, all non-ASCII ones."""
     note_handled("-o json", "-o jsonl")
     encodable = (
-        _OTHER.sub(lambda match: json.dumps(match[0])[1:-1], text)
+        _NON_ASCII.sub(lambda match: json.dumps(match[0])[1:-1], text)
         if not is_utf8(sys.stdout)
         else text
     )
@@ -75,7 +72,11 @@ def emit_json(text: str) -> None:
 def emit_yaml(text: str) -> None:
     """Write YAML to stdout; if it is not UTF-8, escape non-ASCII characters."""
     note_handled("-o yaml")
-    emit(text if is_utf8(sys.stdout) else _OTHER.sub(lambda match: f"\\U{ord(match[0]):08x}", text))
+    emit(
+        text
+        if is_utf8(sys.stdout)
+        else _NON_ASCII.sub(lambda match: f"\\U{ord(match[0]):08x}", text)
+    )
 
 
 def emit_csv(text: str) -> None:
@@ -104,17 +105,17 @@ def warn_ignored(flags: Flags, options: Mapping[str, object], where: str) -> Non
 
 
 @ssh_calls.on_client
-def save(place: str, data: bytes) -> None:
+def save(path: str, data: bytes) -> None:
     """Write data to a file.
 
     Raises:
         InvalidInput: it cannot be written.
     """
-    ssh_calls.require_named((place, "out"))
+    ssh_calls.require_named((path, "out"))
     try:
-        Path(place).write_bytes(data)
+        Path(path).write_bytes(data)
     except OSError as error:
-        raise InvalidInput(f"cannot write {place}: {error.strerror}") from error
+        raise InvalidInput(f"cannot write {path}: {error.strerror}") from error
 
 
 def show_table(table: Table, flags: Flags) -> None:
@@ -131,13 +132,13 @@ def show_table(table: Table, flags: Flags) -> None:
 
 
 def is_for_programs(flags: Flags) -> bool:
-    """Return whether the requested format is for programs."""
+    """Return whether the requested format is for programs: any but `table` and `wide`."""
     return flags.output not in (OutputFormat.TABLE, OutputFormat.WIDE)
 
 
-def is_whole(ctx: Context, flags: Flags, *limits: str) -> bool:
+def is_whole(ctx: Context, flags: Flags, *limit_options: str) -> bool:
     """Return whether to write all pages: in formats for programs, without one of these options."""
-    return is_for_programs(flags) and not any(is_given(ctx, name) for name in limits)
+    return is_for_programs(flags) and not any(is_given(ctx, name) for name in limit_options)
 
 
 def is_given(ctx: Context, name: str) -> bool:
@@ -197,16 +198,16 @@ def _write_lines(pages: Iterable[Table], flags: Flags) -> Iterator[None]:
 
 def _write_json(pages: Iterable[Table], _flags: Flags) -> Iterator[None]:
     """Write the same text as `json_text` of the whole document."""
-    before = ""  # what precedes the next item; empty until the head is written
+    separator = ""  # what precedes the next item; empty until the head is written
     for page in pages:
-        if not before:
+        if not separator:
             emit(f'{{\n  "version": {VERSION},\n  "kind": {json.dumps(page.kind)},\n  "items": [')
-            before = "\n    "
+            separator = "\n    "
         for item in page.items:
-            emit_json(before + json_text(item).rstrip("\n").replace("\n", "\n    "))
-            before = ",\n    "
+            emit_json(separator + json_text(item).rstrip("\n").replace("\n", "\n    "))
+            separator = ",\n    "
         yield
-    emit("\n  ]\n}\n" if before.startswith(",") else "]\n}\n")
+    emit("\n  ]\n}\n" if separator.startswith(",") else "]\n}\n")
 
 
 def _write_yaml(pages: Iterable[Table], _flags: Flags) -> Iterator[None]:
@@ -253,7 +254,7 @@ _WRITERS = {
 
 def show_sheet(sheet: Sheet, flags: Flags) -> None:
     """Write everything about one object in the requested format."""
-    if flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+    if not is_for_programs(flags):
         emit_styled(sheet_text(sheet, flags))
     elif flags.output is OutputFormat.NAME:
         show_names([sheet.name])
@@ -376,7 +377,7 @@ def show_lines(values: Iterable[Any], flags: Flags) -> None:
 
 def show_done(flags: Flags, kind: str, name: str, sentence: str, document: Document) -> None:
     """Write the result of a change: a sentence, or a document."""
-    if flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+    if not is_for_programs(flags):
         print_message(flags, sentence)
     elif flags.output is OutputFormat.NAME:
         show_names([f"{kind}/{name}"])
@@ -410,24 +411,27 @@ def grid(table: Table, flags: Flags) -> str:
     note_handled("-o wide")
     if not table.rows:
         return ""
-    wide = flags.output is OutputFormat.WIDE
-    if table.columns[-1].fills and not (wide or flags.columns) and sys.stdout.isatty():
+    is_wide = flags.output is OutputFormat.WIDE
+    if table.columns[-1].fills and not (is_wide or flags.columns) and sys.stdout.isatty():
         table = _within_terminal(table)
-    keep = [index for index, column in enumerate(table.columns) if wide or not column.wide]
-    rows = [[_cell(row[index], table.columns[index].width) for index in keep] for row in table.rows]
-    titles = [table.columns[index].title for index in keep]
-    library = _import_tabulate()
-    # The rails of a tree begin with spaces. Before 0.10, a variable of the module keeps them.
-    vars(library)["PRESERVE_WHITESPACE"] = True
-    options = {"preserve_whitespace"}.intersection(library.tabulate.__code__.co_varnames)
-    text: str = library.tabulate(
-        [titles, *rows] if flags.headers else rows,  # as headers they would widen their columns
-        tablefmt="plain",
-        disable_numparse=True,
-        **dict.fromkeys(options, True),
-        colalign=["right" if table.columns[index].right else "left" for index in keep],
-    )
-    lines = [line.rstrip() for line in text.splitlines()]
+    shown_columns = [
+        index for index, column in enumerate(table.columns) if is_wide or not column.wide
+    ]
+    rows = [
+        [_cell(row[index], table.columns[index].width) for index in shown_columns]
+        for row in table.rows
+    ]
+    titles = [table.columns[index].title for index in shown_columns]
+    if flags.headers:
+        rows.insert(0, titles)
+    widths = [max(map(text_width.size, cells)) for cells in zip(*rows, strict=True)]
+    lines = []
+    for row in rows:
+        cells = [
+            text_width.pad(cell, width, right=table.columns[index].right)
+            for cell, width, index in zip(row, widths, shown_columns, strict=True)
+        ]
+        lines.append("  ".join(cells).rstrip())
     if colorful(flags.color):
         lines = [colorize_status(line) for line in lines]
     return "\n".join(lines) + "\n"
@@ -446,34 +450,12 @@ def _within_terminal(table: Table) -> Table:
     for index, column in enumerate(others):
         cells = (column.title, *(_cell(row[index], column.width) for row in table.rows))
         needed = max(map(text_width.size, cells)) + 2
-        is_shown = not column.wide and (not index or room - needed >= _LEAST_FILLING)
+        is_shown = not column.wide and (not index or room - needed >= _MIN_LAST_COLUMN_WIDTH)
         room -= needed if is_shown else 0
         columns.append(replace(column, wide=not is_shown))
-    return replace(table, columns=(*columns, replace(last, width=max(room, _LEAST_FILLING))))
-
-
-def _import_tabulate() -> ModuleType:
-    """Import tabulate without importlib.metadata and wcwidth.
-
-    They would take a fifth of the time of a listing. tabulate uses the first only to look up its
-    own version. The second is optional; it gets our widths instead.
-    """
-    metadata = ModuleType("importlib.metadata")
-    vars(metadata).update(version=lambda _name: "unknown", PackageNotFoundError=LookupError)
-    widths = ModuleType("wcwidth")
-    vars(widths).update(wcswidth=text_width.size)
-    is_alone = threading.active_count() == 1
-    missing = [
-        module for module in (metadata, widths) if is_alone and module.__name__ not in sys.modules
-    ]
-    sys.modules.update({substitute.__name__: substitute for substitute in missing})
-    try:
-        library = import_module("tabulate")
-    finally:
-        for substitute in missing:
-            del sys.modules[substitute.__name__]
-    vars(library).update(wcwidth=widths, WIDE_CHARS_MODE=True)
-    return library
+    return replace(
+        table, columns=(*columns, replace(last, width=max(room, _MIN_LAST_COLUMN_WIDTH)))
+    )
 
 
 def _cell(text: str, width: int) -> str:
