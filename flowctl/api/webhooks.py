@@ -2,8 +2,8 @@
 
 They have no token, so answers reveal nothing of the cluster.
 
-A *delivery* is a request of another service, such as GitHub, that becomes a call. A *verification*
-only tests the address, and makes no call.
+A request of another service, such as GitHub, becomes a call. A request that only verifies the
+address makes no call.
 """
 
 from __future__ import annotations

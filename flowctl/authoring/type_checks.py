@@ -2,7 +2,7 @@
 
 They are warnings, because an app may work although some values would not fit.
 
-A *path* names a field of the input of a task, such as `order.customer` in `limit.by`.
+The paths name fields of the input of a task, such as `order.customer` in `limit.by`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The result backend `flowctl://` in the processes of an application.
 
-It reads the database of flowctl's settings. `portable/celery/entries.py` describes the *entries*
-that it stores beside the records of calls, and `portable/celery/states.py` interprets both.
+It reads the database of flowctl's settings. `portable/celery/entries.py` describes the entries that
+it stores beside the records of calls, and `portable/celery/states.py` interprets both.
 """
 
 from __future__ import annotations

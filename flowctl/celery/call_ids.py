@@ -1,9 +1,9 @@
 """Gives each send a separate call, because Celery runs a task ID as often as it is sent.
 
 A task ID that Celery has just generated becomes the ID of its call, without any query. Celery does
-not distinguish these from the IDs that an application chooses, so its generator is wrapped. All
-other IDs are *claimed*: the database notes the send, and returns a call ID that is not in use. For
-example, the first send of a UUID gets its digits as the call ID, and the second gets a random ID.
+not distinguish these from the IDs that an application chooses, so its generator is wrapped. For any
+other task ID, the database notes the send, and returns a call ID that is not in use. For example,
+the first send of a UUID gets its digits as the call ID, and the second gets a random ID.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _MOST_UNSENT = 50_000
 _unsent: set[str] = set()
 """The task IDs that Celery has generated in this process, until their first send."""
 _sent: deque[str] = deque(maxlen=10_000)
-"""The last IDs that were sent without a claim; the database lacks them while their calls wait."""
+"""The last IDs that were sent without a query; the database lacks them while their calls wait."""
 
 
 def _noted_uuid(*arguments: Any) -> str:
@@ -80,7 +80,7 @@ def _runs(frame: FrameType, module: str, function: str) -> bool:
     return frame.f_code.co_name == function and frame.f_globals.get("__name__") == module
 
 
-def with_claimed_ids(
+def with_unique_call_ids(
     control: Control, socket: Socket, messages: Sequence[Message], task_ids: Sequence[str]
 ) -> list[Message]:
     """Return the messages of tasks; those without an ID get one that no other call has."""
@@ -89,7 +89,7 @@ def with_claimed_ids(
         return list(messages)
     control.may_send(socket.network, socket.name)
     with needing_database(control, "a task with its own task_id"):
-        ids = iter(_claim(control, socket.network, open_ids))
+        ids = iter(_reserve_call_ids(control, socket.network, open_ids))
     identified = []
     for message in messages:
         if message.id:
@@ -100,14 +100,14 @@ def with_claimed_ids(
     return identified
 
 
-def _claim(control: Control, network: str, task_ids: Sequence[str]) -> list[CallId]:
+def _reserve_call_ids(control: Control, network: str, task_ids: Sequence[str]) -> list[CallId]:
     traffic = control.store.traffic
     sent = set(_sent)
     sends = []
     for task_id in task_ids:
         call_id = own_call_id(network, task_id)
         # A send may get `call_id` itself only for a UUID that is not in `_sent`. For other texts,
-        # sends from within tasks use `call_id` without a claim.
+        # sends from within tasks use `call_id` without a query.
         sends.append((call_id, call_id == call_id_of(task_id) and task_id not in sent))
     try:
         return traffic.entries.claim(network, sends)

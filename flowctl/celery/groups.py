@@ -11,7 +11,7 @@ from collections import deque
 from itertools import groupby
 from typing import Any, NamedTuple
 
-from flowctl.celery.call_ids import with_claimed_ids
+from flowctl.celery.call_ids import with_unique_call_ids
 from flowctl.celery.cluster import CLUSTER
 from flowctl.celery.outages import raise_outage
 from flowctl.errors import FlowError, Unavailable
@@ -47,7 +47,7 @@ class GroupSender:
         self._error: BaseException | None = None
         self._added: list[Send] = []
         self._accepted: list[str] = []
-        self._claimed: dict[str, str] = {}
+        self._call_id_by_task_id: dict[str, str] = {}
         """The IDs of calls by those of their tasks."""
         self._thread = threading.Thread(target=self._run, name="flowctl-group", daemon=True)
         self._thread.start()
@@ -78,7 +78,7 @@ class GroupSender:
         if isinstance(self._error, FlowError):
             error.accepted = self._error.accepted
             error.unconfirmed = self._error.unconfirmed
-        ids = [self._claimed.get(send.task_id, "") for send in self._added]
+        ids = [self._call_id_by_task_id.get(send.task_id, "") for send in self._added]
         error.note_send(ids, self._accepted)
 
     def _finish(self) -> None:
@@ -133,8 +133,8 @@ class GroupSender:
         control = CLUSTER.session.control
         for _, batch in groupby(sorted(sends, key=batch_of), batch_of):
             (socket, *_), messages, delays, task_ids = zip(*batch, strict=True)
-            identified = with_claimed_ids(control, socket, messages, task_ids)
+            identified = with_unique_call_ids(control, socket, messages, task_ids)
             ids = [message.id for message in identified]
-            self._claimed.update(zip(task_ids, ids, strict=True))
+            self._call_id_by_task_id.update(zip(task_ids, ids, strict=True))
             publish(control, socket, identified, delay=max(delays))
             self._accepted += ids

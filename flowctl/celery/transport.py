@@ -21,7 +21,7 @@ from celery import Celery, _state
 from msgspec import structs
 
 from flowctl.celery import probes
-from flowctl.celery.call_ids import unused_call_id, with_claimed_ids
+from flowctl.celery.call_ids import unused_call_id, with_unique_call_ids
 from flowctl.celery.cluster import CLUSTER
 from flowctl.celery.groups import GroupSender, Send
 from flowctl.celery.outages import Outage, Unconfirmed, raise_outage
@@ -146,7 +146,7 @@ class Channel(channel.Channel):
         if first and first.body == call_message.body:  # it may have arrived, and must count once
             call_message = structs.replace(first, again=True, resent=not first.keyed)
         elif not call_id:
-            (call_message,) = with_claimed_ids(control, socket, [call_message], [task_id])
+            (call_message,) = with_unique_call_ids(control, socket, [call_message], [task_id])
         try:
             publish(control, socket, [call_message], delay=delay)
         except Unavailable:

@@ -1,6 +1,6 @@
 """Every command with its module, and the commands of daily use."""
 
-from flowctl.cli.frame.lazy import CommandPlace
+from flowctl.cli.frame.lazy import LazyCommand
 
 
 def _path(module: str) -> str:
@@ -9,9 +9,9 @@ def _path(module: str) -> str:
     return f"{package}.{module}"
 
 
-def _section(title: str, *rows: tuple[str, str, str]) -> dict[str, CommandPlace]:
+def _section(title: str, *rows: tuple[str, str, str]) -> dict[str, LazyCommand]:
     return {
-        name: CommandPlace(_path(module), text, title, hidden=not title)
+        name: LazyCommand(_path(module), text, title, hidden=not title)
         for name, module, text in rows
     }
 

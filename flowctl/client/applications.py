@@ -1,17 +1,15 @@
 """The connection of a process to its cluster, and the Celery or Django applications there.
 
-Their senders name only a task and a queue, so this module chooses the network. A network that the
-settings name is used. Otherwise it is the one that has the task, and of several the home.
+Senders name only a task and a queue, so this module chooses the network:
 
-- `title`: the name of the sender's application, as in `Celery("shop")`; empty for Django.
-- `parent`: the network of the task that sends; empty outside of tasks.
-- *home*: the network that the sender prefers. Usually that is `parent`, or outside of tasks the
-  network that is named after `title`.
-- *copy*: another network with more than half of the tasks of the home, such as staging. Having the
-  task does not make it a candidate.
-- Networks of other environments are never candidates, unless the settings name one in full.
-- *report*: the name of its application, which the workers of a network store once they have loaded
-  it. A choice that needs a missing report is *undecided*, and waits for it.
+1. If the settings name a network, that network is used.
+2. Otherwise the candidates are the networks that have the task, in the sender's environment.
+3. Among several candidates, `_preferred_network` wins. Usually that is the network of the sending
+   task, or outside of tasks the network that is named after the application.
+
+`app_name` is the name in `Celery("shop")`, and empty for Django. `parent` is the network of the
+sending task, and empty outside of tasks. Workers report the `app_name` of their network once they
+have loaded the application; a choice that needs this name waits for it.
 """
 
 from __future__ import annotations
@@ -170,10 +168,12 @@ class ApplicationCluster(ABC, Generic[App]):
 
     def _await_reports(self, app: App, parent: str, task: str) -> None:
         """Wait until workers report their applications, if a task's choice depends on that."""
-        named, title = self.names(app)
+        named, app_name = self.names(app)
         if named or os.environ.get("FLOWCTL_NETWORK"):
             return
-        if not _is_undecided(self._by_original(self._networks()), title, original_of(parent), task):
+        if not _needs_report(
+            self._by_original(self._networks()), app_name, original_of(parent), task
+        ):
             return
         from flowctl.base.system.polling import poll  # few senders need it
 
@@ -183,7 +183,7 @@ class ApplicationCluster(ABC, Generic[App]):
             applied = self._read(None)  # a report changes no revision
             self._last.answers[self.framework] = applied
             networks = self._by_original(applied.networks)
-            if not _is_undecided(networks, title, original_of(parent), task):
+            if not _needs_report(networks, app_name, original_of(parent), task):
                 return
 
     def _apply_command(self) -> str:
@@ -199,7 +199,7 @@ class ApplicationCluster(ABC, Generic[App]):
         }
 
     def _choose(self, networks: Applications, app: App, task: str) -> str:
-        named, title = self.names(app)
+        named, app_name = self.names(app)
         parent = os.environ.get(cluster_use.PARENT_NETWORK, "")
         # A network in a file of settings is meant for commands; the tasks of all networks read it.
         if not named and (os.environ.get("FLOWCTL_NETWORK") or parent not in networks):
@@ -209,23 +209,23 @@ class ApplicationCluster(ABC, Generic[App]):
             return named
         networks = self._by_original(networks)
         if named or not networks:
-            whole = f"environment {environment}" if environment else "this cluster"
-            place = f'network "{named}"' if named else whole
+            scope = f"environment {environment}" if environment else "this cluster"
+            where = f'network "{named}"' if named else scope
             remedy = f"run `{self._apply_command()} MODULE`, or check `flowctl config view`"
-            message = f"no {self.framework.title()} application is applied in {place}; {remedy}"
+            message = f"no {self.framework.title()} application is applied in {where}; {remedy}"
             raise NotFound("network", named, message=message, remedy=remedy)
-        chosen = self._choose_by_task(networks, title, original_of(parent), task)
+        chosen = self._choose_by_task(networks, app_name, original_of(parent), task)
         return in_environment(chosen, environment)
 
-    def _choose_by_task(self, networks: Applications, title: str, parent: str, task: str) -> str:
-        home = _home(networks, title, parent)
-        candidates = _with_task(networks, task, home) or list(networks)
-        if _is_undecided(networks, title, parent, task):
+    def _choose_by_task(self, networks: Applications, app_name: str, parent: str, task: str) -> str:
+        preferred = _preferred_network(networks, app_name, parent)
+        candidates = _networks_with_task(networks, task, preferred) or list(networks)
+        if _needs_report(networks, app_name, parent, task):
             candidates = list(networks)
         elif len(candidates) == 1:
             return candidates[0]
-        elif home in candidates:
-            return home
+        elif preferred in candidates:
+            return preferred
         raise InvalidInput(
             f"several networks have a {self.framework.title()} application "
             f"({', '.join(sorted(candidates))}); choose one with "
@@ -269,58 +269,58 @@ def _shared_of(sockets: dict[str, Socket]) -> dict[str, str]:
     return shared_sockets((name, s.spec.task, s.spec.celery_queue) for name, s in sockets.items())
 
 
-def _application_of(sockets: dict[str, Socket]) -> str | None:
+def _reported_app_name(sockets: dict[str, Socket]) -> str | None:
     """Return the application name that the workers of a network reported; None until one has."""
     modules = (socket.task.module for socket in sockets.values() if socket.task)
     names = (module for module in modules if module.startswith(APPLICATION_PREFIX))
     return next((name.removeprefix(APPLICATION_PREFIX) for name in names), None)
 
 
-def _is_undecided(networks: Applications, title: str, parent: str, task: str) -> bool:
+def _needs_report(networks: Applications, app_name: str, parent: str, task: str) -> bool:
     """Return whether choosing a network in a task of `parent` needs a name not yet reported."""
-    if not title or parent not in networks or name_of(title) == parent:
+    if not app_name or parent not in networks or name_of(app_name) == parent:
         return False
-    running = _application_of(networks[parent])
-    candidates = _with_task(networks, task, "")
-    if running is None:
-        return len(candidates) != 1 or candidates != _with_task(networks, task, parent)
-    if running == title or name_of(title) in networks:
+    parent_app_name = _reported_app_name(networks[parent])
+    candidates = _networks_with_task(networks, task, "")
+    if parent_app_name is None:
+        return len(candidates) != 1 or candidates != _networks_with_task(networks, task, parent)
+    if parent_app_name == app_name or name_of(app_name) in networks:
         return False
     return len(candidates) > 1 and any(
-        _application_of(networks[name]) is None for name in candidates
+        _reported_app_name(networks[name]) is None for name in candidates
     )
 
 
-def _home(networks: Applications, title: str, parent: str) -> str:
+def _preferred_network(networks: Applications, app_name: str, parent: str) -> str:
     """Return the network that a sender prefers; empty if it has none.
 
     `parent` is the network of the task that sends; it is empty outside of tasks.
     """
-    namesake = name_of(title)
+    namesake = name_of(app_name)
     if parent not in networks:
         return namesake if namesake in networks else ""
-    running = _application_of(networks[parent])
-    if not title or running == title or namesake == parent:
+    parent_app_name = _reported_app_name(networks[parent])
+    if not app_name or parent_app_name == app_name or namesake == parent:
         return parent
     if namesake not in networks:
-        is_applied = title in map(_application_of, networks.values())
+        is_applied = app_name in map(_reported_app_name, networks.values())
         return "" if is_applied else parent
-    # A task of a copy, such as staging, must not reach the original of another application.
-    return namesake if running is not None and parent == name_of(running) else ""
+    # A task of a duplicate, such as staging, must not reach the original of another application.
+    return namesake if parent_app_name is not None and parent == name_of(parent_app_name) else ""
 
 
-def _with_task(networks: Applications, task: str, home: str) -> list[str]:
-    """Return the networks that have a task, except for copies of the sender's network.
+def _networks_with_task(networks: Applications, task: str, preferred: str) -> list[str]:
+    """Return the networks that have a task, except for duplicates of the preferred network.
 
-    An example of a copy is staging with newer code.
+    A duplicate, such as staging with newer code, has more than half of the preferred one's tasks.
     """
     if len(networks) == 1:
         return list(networks)
     tasks = {name: {s.spec.task for s in sockets.values()} for name, sockets in networks.items()}
-    home_tasks = tasks.get(home, set()) - {OTHER_TASKS}
+    preferred_tasks = tasks.get(preferred, set()) - {OTHER_TASKS}
     return [
         name
         for name in networks
         if task in tasks[name]
-        and (name == home or 2 * len(tasks[name] & home_tasks) <= len(home_tasks))
+        and (name == preferred or 2 * len(tasks[name] & preferred_tasks) <= len(preferred_tasks))
     ]

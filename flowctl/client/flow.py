@@ -217,15 +217,15 @@ class Flow:
         if limit < 1:
             raise InvalidInput(f"invalid limit {limit}", remedy="give a positive number")
         control = self._session.control
-        within = _period(since, before, control.clock.now(), socket=task)
-        which = run_queries.RunFilter(
+        period = _period(since, before, control.clock.now(), socket=task)
+        run_filter = run_queries.RunFilter(
             statuses=run_queries.parse_statuses([status] if isinstance(status, str) else status),
             waits=run_queries.parse_waits([waits] if isinstance(waits, str) else waits),
-            calls=call_selectors.selecting(control, within, tags),
+            calls=call_selectors.selecting(control, period, tags),
         )
-        page = run_list.newest(control, which, limit)
+        page = run_list.newest(control, run_filter, limit)
         notes = (run_list.CUT if page.is_cut else "", "" if page.has_more else page.queued)
-        _warn([note for note in notes if note])
+        _log_warnings([note for note in notes if note])
         return page.runs
 
     def find_calls(
@@ -279,7 +279,7 @@ class Flow:
         planned = replay_plans.plan(control, chosen)
         if not dry_run:
             database.require_own_schema(control)
-            _warn(planned.warnings)
+            _log_warnings(planned.warnings)
             replay_plans.carry_out(control, planned)
         return planned
 
@@ -307,10 +307,10 @@ class Flow:
         """
         control = self._session.control
         period = _period(since, before, control.clock.now())
-        span = call_selectors.selecting(control, period, tags, ran_by)
-        choice = replays.Choice(processor=processor, socket=socket, type=type, filter=span)
+        call_filter = call_selectors.selecting(control, period, tags, ran_by)
+        choice = replays.Choice(processor=processor, socket=socket, type=type, filter=call_filter)
         explanations, left_out = failures.explain(control, choice)
-        _warn(filter(None, [left_out]))
+        _log_warnings(filter(None, [left_out]))
         return explanations
 
     def apply(  # noqa: PLR0913 - the options of the command
@@ -357,10 +357,10 @@ class Flow:
 
         control = self._session.control.with_comment(comment)
         database.require_own_schema(control)
-        places = _with_application(recipe, celery, django)
-        parsed_recipes = local.read(places, control, variables=variables)
+        locations = _with_application(recipe, celery, django)
+        parsed_recipes = local.read(locations, control, variables=variables)
         for parsed in parsed_recipes:
-            self._refuse_other(parsed)
+            self._refuse_other_network(parsed)
         timeout = timeout_seconds(timeout)
         with within(timeout or None):
             plans = applying.plan(control, [with_checkout(parsed) for parsed in parsed_recipes])
@@ -369,7 +369,7 @@ class Flow:
             plans = rollouts.with_canaries(control, plans, share, timeout_seconds(decide_within))
             plans = withdrawn_code.review(control, plans, may_refuse=canary is None)
             for planned in plans:
-                _warn(planned.warnings)
+                _log_warnings(planned.warnings)
             return applying.carry_out(
                 control, plans, wait=wait, timeout=timeout, on_applied=self._on_applied
             )
@@ -407,7 +407,7 @@ class Flow:
         """
         control = self._session.control
         parsed = local.read_one(recipe, control, variables=variables)
-        self._refuse_other(parsed)
+        self._refuse_other_network(parsed)
         request = comparisons.Request(
             since=control.clock.now() - timedelta(seconds=delay_seconds(period)),
             sockets=[sockets] if isinstance(sockets, str) else sockets,
@@ -418,7 +418,7 @@ class Flow:
 
     def _on_applied(self, applied: applying.Applied) -> None:
         self._session.forget()
-        _warn(applied.notes)
+        _log_warnings(applied.notes)
 
     @staticmethod
     def run_local(
@@ -465,7 +465,7 @@ class Flow:
         parsed = local.read_one(recipe, variables=variables, warns=False)
         return local.run_local(parsed, inputs, timeout_seconds(timeout))
 
-    def _refuse_other(self, recipe: recipes.Recipe) -> None:
+    def _refuse_other_network(self, recipe: recipes.Recipe) -> None:
         network = self._session.settings.network
         name = in_environment(recipe.spec.name, self._session.settings.environment_name)
         if network and name != network:
@@ -488,14 +488,14 @@ def _period(
 def _with_application(recipe: local.Recipes, celery: str, django: str) -> local.Recipes:
     """Return a recipe, or the application with the list of files that refine it."""
     if celery or django:
-        files = recipe if isinstance(recipe, list | tuple) else ()
-        place = "" if files is recipe else str(recipe)
-        return [python_flows.place_of(place, celery=celery, django=django), *files]
+        if isinstance(recipe, list | tuple):
+            return [python_flows.place_of("", celery=celery, django=django), *recipe]
+        return [python_flows.place_of(str(recipe), celery=celery, django=django)]
     if not recipe:
         raise InvalidInput("no recipe given", remedy="give a recipe, `celery` or `django`")
     return recipe
 
 
-def _warn(sentences: Iterable[str]) -> None:
+def _log_warnings(sentences: Iterable[str]) -> None:
     for sentence in sentences:
         logging.getLogger("flowctl").warning("%s", sentence)

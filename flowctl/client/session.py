@@ -3,10 +3,10 @@
 A `Flow` or an `App` shares one session with its sockets and handles. The session keeps sockets in
 two places, for two purposes:
 
-- The *cache* saves queries. An entry is used for `FRESH` seconds. After that it is renewed without
-  reading the socket if the *revision*, which counts the changes of all networks, is the same.
-- The *last known* sockets let sends continue while the database is unreachable. The first use of a
-  socket reads all sockets of its network, so that a send to any of them works in an outage.
+- A cache saves queries. An entry is used for `FRESH` seconds. After that it is renewed without
+  reading the socket, if no network has changed (`current_revision`).
+- `LastKnown` lets sends continue while the database is unreachable. The first use of a socket reads
+  all sockets of its network, so that a send to any of them works in an outage.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The calls of `map`: concurrent calls for many values, with results in order.
 
-The outcome of each call arrives as a *reply* over the broker. A reply can be lost, so outcomes are
+The outcome of each call arrives as a reply over the broker. A reply can be lost, so outcomes are
 also read from the database while the next one is missing.
 """
 

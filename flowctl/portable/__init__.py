@@ -3,8 +3,8 @@
 Executors import this package where flowctl is not installed, also in containers. So it uses only
 the standard library, runs on Python 3.8, and raises built-in exceptions or their subclasses.
 
-*Library entries*, the ready-made processors in `flowctl/recipe/library/`, import it too. A network
-keeps the code of an inserted entry, so what any version of an entry calls must remain.
+The ready-made processors in `flowctl/recipe/library/` import it too. A network keeps the code of
+such a processor, so every function that any released version of them calls must remain.
 """
 
 from __future__ import annotations

@@ -9,9 +9,9 @@ only `parse` and `dump` use the YAML library.
 
 - `syntax/`: `schema` is the grammar, built from `kinds`, `scalars` and the fields of the model
   (`struct_keys`); `document` is the tree of a text
-- `load/`: `read` converts a tree to values by the grammar, and `build` these to *specs*, the
-  structs of the model such as `NetworkSpec`; `check` has the checks that involve several keys;
-  `validate` applies all of this to a network that was not read from text
+- `load/`: `read` converts a tree to values by the grammar, and `build` these to structs of the
+  model such as `NetworkSpec`; `check` has the checks that involve several keys; `validate` applies
+  all of this to a network that was not read from text
 - `changes/`: the differences between two networks
 - `editing/`: edits that are not applied yet
 - `dependencies/`: the packages that a project needs

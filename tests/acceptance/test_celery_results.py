@@ -259,7 +259,8 @@ def test_two_applications_in_one_process_keep_their_networks(apply: Callable[...
     flows = CLUSTER.session.control.store.flows
     until(
         lambda: (
-            applications._application_of({s.name: s for s in flows.sockets("left")}) == "canvases"
+            applications._reported_app_name({s.name: s for s in flows.sockets("left")})
+            == "canvases"
         ),
         "the worker reports the name of its application",
     )

@@ -72,7 +72,7 @@ class Outcome:
 
 
 @functools.cache
-def load(place: lazy.CommandPlace, name: str) -> Any:
+def load(place: lazy.LazyCommand, name: str) -> Any:
     """Return a command; it is built only once."""
     return _load(place, name)
 

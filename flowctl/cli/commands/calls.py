@@ -1,6 +1,6 @@
 """`call`, `send` and `result`: make calls and read them.
 
-`limit` is `--timeout` in seconds; 0 means none. A *stream* is a generator whose values can be read
+`limit` is `--timeout` in seconds; 0 means none. The values of a generator with `stream` can be read
 while it runs. `--each` is carried out by `frame/piping.py` for `call`, and by `frame/sending.py`
 for `send`.
 """

@@ -24,7 +24,7 @@ from flowctl.model.calls.call_queries import Cancelled
 from flowctl.model.calls.tags import selector
 from flowctl.model.ids import CallId
 from flowctl.output.render.basics.table import builtin
-from flowctl.output.render.calls.call_tables import cancelled_call, describe_cancellation
+from flowctl.output.render.calls.cancellations import cancelled_call, describe_cancellation
 from flowctl.services.calls import cancellations
 from flowctl.services.control import Control
 from flowctl.services.runs import run_cancellations, tagged_cancellations

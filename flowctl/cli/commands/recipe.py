@@ -7,6 +7,7 @@ Other commands that change a network, such as `restore` and `add`, use `confirm`
 from __future__ import annotations
 
 import signal
+import sys
 from collections.abc import Sequence
 from datetime import datetime
 from functools import partial
@@ -25,6 +26,7 @@ from flowctl.cli.frame.handled_options import WARNINGS, note_handled
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
     emit,
+    is_for_programs,
     is_given,
     print_message,
     save,
@@ -63,7 +65,7 @@ apply_app = command_app()
 diff_app = command_app()
 export_app = command_app()
 
-Place = Annotated[
+RecipeArgument = Annotated[
     str,
     typer.Argument(
         metavar="FILE|FOLDER|MODULE:APP|-",
@@ -73,7 +75,7 @@ Place = Annotated[
 Comment = Annotated[
     str, typer.Option("-m", "--comment", help="Reason for the change, kept with the version.")
 ]
-Share = Annotated[
+CanaryShare = Annotated[
     str | None,
     typer.Option(
         "--canary",
@@ -82,7 +84,7 @@ Share = Annotated[
         "at once (default: `canary` of the recipe).",
     ),
 ]
-Within = Annotated[
+DecideWithin = Annotated[
     str,
     typer.Option(
         "--decide-within",
@@ -130,7 +132,7 @@ Sample = Annotated[
     int | None,
     typer.Option("--sample", help="With --against: calls of each task (default: 1000)."),
 ]
-SocketTime = Annotated[
+ComparisonTimeout = Annotated[
     str,
     typer.Option(
         "--timeout", help="With --against: time for the calls of each task (default: 60s)."
@@ -144,7 +146,7 @@ SocketTime = Annotated[
 )
 def plan(
     ctx: typer.Context,
-    place: Place = "",
+    place: RecipeArgument = "",
     file: Files = None,
     variable: Variables = None,
     celery: Celery = None,
@@ -155,11 +157,11 @@ def plan(
     exit_code: ExitCode = False,
     strict: Strict = False,
     allow_older: AllowOlder = False,
-    canary: Share = None,
+    canary: CanaryShare = None,
     against: Against = "",
     socket: NamedSockets = None,
     sample: Sample = None,
-    timeout: SocketTime = "",
+    timeout: ComparisonTimeout = "",
 ) -> None:
     """Show what applying an app or a recipe would change, without changing it.
 
@@ -168,20 +170,21 @@ def plan(
     """
     session = session_of(ctx)
     # An empty period, as from an unset variable, must not let a pipeline pass.
-    if not against.strip() and (
-        is_given(ctx, "against") or socket or timeout or sample is not None
-    ):
+    wants_comparison = is_given(ctx, "against") or socket or timeout or sample is not None
+    if wants_comparison and not against.strip():
         raise InvalidInput("no period of recorded calls given", remedy="write --against 24h")
-    parsed = _read(session, place, file, celery, django, variable)
+    parsed_recipes = _read_recipes(session, place, file, celery, django, variable)
     with session.control() as control:
-        plans = rollouts.with_canaries(control, applying.plan(control, parsed), canary)
+        plans = rollouts.with_canaries(control, applying.plan(control, parsed_recipes), canary)
         plans = withdrawn_code.review(control, plans, may_refuse=False)
         plans = release_order.review(control, plans, may_refuse=False, allow_older=allow_older)
         plans = [recipes.with_affected(control, planned) for planned in plans]
-        given_network.check_recipes(session, control, (), _networks(plans))
+        given_network.check_recipes(session, control, (), _network_names(plans))
         compared = []
         if since := moment(against, control.clock.now()):
-            compared = _compare(session, control, parsed, plans, since, socket, sample, timeout)
+            compared = _compare(
+                session, control, parsed_recipes, plans, since, socket, sample, timeout
+            )
     show_plans(session, plans, compared)
     warn(session, plans)  # last, because a long plan would push them off the screen
     if strict:
@@ -192,13 +195,13 @@ def plan(
         print_message(session.flags, f"plan saved; to apply it: flowctl apply --plan {out}{option}")
     if failed := {comparison.conclusion.value for comparison in compared if not comparison.passed}:
         raise typer.Exit(exit_codes.DIFFERENT if "different" in failed else exit_codes.UNTRIED)
-    _leave(plans, exit_code=exit_code)
+    _exit_if_changed(plans, exit_code=exit_code)
 
 
 def _compare(
     session: Session,
     control: Control,
-    parsed: Sequence[recipes.Recipe],
+    parsed_recipes: Sequence[recipes.Recipe],
     plans: Sequence[Plan],
     since: datetime,
     sockets: Sequence[str] | None,
@@ -218,7 +221,7 @@ def _compare(
             seconds=seconds(timeout) or comparisons.Request.seconds,
             on_progress=progress.show,
         )
-        return comparisons.compare(control, parsed, plans, request)
+        return comparisons.compare(control, parsed_recipes, plans, request)
 
 
 @diff_app.command(
@@ -261,21 +264,23 @@ def diff(
             f'cannot compare a recipe with "{version}"',
             remedy="give one recipe, or two versions such as shop@12 shop@15",
         )
-    parsed = [] if is_version else _read(session, place, file, celery, django, variable)
+    parsed_recipes = (
+        [] if is_version else _read_recipes(session, place, file, celery, django, variable)
+    )
     with session.control() as control:
         if is_version:
             plans = [versions.compare(control, place, version)]
             names = place, plans[0].recipe.source if version else "current"
         else:
-            plans = applying.plan(control, parsed)
+            plans = applying.plan(control, parsed_recipes)
             warn(session, plans)
             names = "current", "recipe"
-        given_network.check_recipes(session, control, (), _networks(plans))
-    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+        given_network.check_recipes(session, control, (), _network_names(plans))
+    if not is_for_programs(session.flags):
         emit("".join(diff_text(planned.changes, *names, planned.words) for planned in plans))
     else:
         show_plans(session, plans)
-    _leave(plans, exit_code=exit_code)
+    _exit_if_changed(plans, exit_code=exit_code)
 
 
 @apply_app.command(
@@ -284,7 +289,7 @@ def diff(
 )
 def apply(
     ctx: typer.Context,
-    place: Place = "",
+    place: RecipeArgument = "",
     file: Files = None,
     variable: Variables = None,
     celery: Celery = None,
@@ -293,8 +298,8 @@ def apply(
         str, typer.Option("--plan", help="Apply a plan saved with `flowctl plan --out`.")
     ] = "",
     comment: Comment = "",
-    canary: Share = None,
-    decide_within: Within = "",
+    canary: CanaryShare = None,
+    decide_within: DecideWithin = "",
     strict: Strict = False,
     allow_older: AllowOlder = False,
     yes: Yes = False,
@@ -315,11 +320,17 @@ def apply(
     limit = seconds(timeout)
     if plan_file and (place or file or celery or django or variable):
         raise InvalidInput("give a recipe or --plan, not both")
-    parsed = [] if plan_file else _read(session, place, file, celery, django, variable)
+    parsed_recipes = (
+        [] if plan_file else _read_recipes(session, place, file, celery, django, variable)
+    )
     with session.control() as control:
-        plans = _saved_plans(control, plan_file) if plan_file else applying.plan(control, parsed)
-        changed = _networks(_changing(plans))
-        given_network.check_recipes(session, control, changed, _networks(plans))
+        plans = (
+            _saved_plans(control, plan_file)
+            if plan_file
+            else applying.plan(control, parsed_recipes)
+        )
+        changed = _network_names(_plans_with_changes(plans))
+        given_network.check_recipes(session, control, changed, _network_names(plans))
         plans = release_order.review(control, plans, may_refuse=True, allow_older=allow_older)
         plans = rollouts.with_canaries(control, plans, canary, seconds(decide_within))
         # With --canary, even of 0, the code of a withdrawn canary causes only a warning.
@@ -346,11 +357,11 @@ def _refuse_warnings(plans: Sequence[Plan]) -> None:
         )
 
 
-def _changing(plans: Sequence[Plan]) -> list[Plan]:
+def _plans_with_changes(plans: Sequence[Plan]) -> list[Plan]:
     return [planned for planned in plans if planned.changes.changes or planned.changes.new]
 
 
-def _networks(plans: Sequence[Plan]) -> list[str]:
+def _network_names(plans: Sequence[Plan]) -> list[str]:
     return [planned.changes.network for planned in plans]
 
 
@@ -359,10 +370,10 @@ def confirm(
 ) -> None:
     """Print warnings; on a terminal, show the changes and confirm them unless `yes` is set."""
     warn(session, plans)
-    changing = _changing(plans)
-    if changing and not yes and session.flags.is_interactive and _is_terminal():
+    changing = _plans_with_changes(plans)
+    if changing and not yes and session.flags.is_interactive and sys.stdin.isatty():
         write_stderr(
-            "".join(_text(recipes.with_affected(control, planned)) for planned in changing)
+            "".join(_plan_text(recipes.with_affected(control, planned)) for planned in changing)
         )
         session.confirm(question, yes=False)
 
@@ -397,10 +408,10 @@ def warn(session: Session, plans: Sequence[Plan]) -> None:
         print_message(session.flags, "\n  ".join(["harmless differences from Celery:", *notes]))
 
 
-def _remarks(planned: Plan) -> dict[str, list[str]]:
-    """Return the JSON keys of a plan's remarks.
+def _warnings_and_notes(planned: Plan) -> dict[str, list[str]]:
+    """Return the JSON keys `warnings` and `notes` of a plan.
 
-    `warnings` ends with the harmless ones, which `notes` repeats.
+    The notes are the harmless differences from Celery; `warnings` includes them at its end.
     """
     notes = list(planned.recipe.notes)
     return {"warnings": [*planned.warnings, *notes], "notes": notes}
@@ -421,14 +432,14 @@ def _show_applied(session: Session, applied: applying.Applied) -> None:
     planned = applied.plan
     for note in applied.notes:
         print_message(session.flags, note)
-    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+    if not is_for_programs(session.flags):
         print_message(session.flags, applied.sentence)
     elif session.flags.output is OutputFormat.NAME:
         show_names([f"network/{planned.changes.network}"])
     else:
         document = plan_document(planned.changes, planned.waiting, planned.revision)
         document["rollout"] = applied.rollout and applied.rollout.name
-        show_object("applied", document | _remarks(planned), session.flags)
+        show_object("applied", document | _warnings_and_notes(planned), session.flags)
 
 
 @export_app.command(
@@ -466,7 +477,7 @@ def export(
     if made_by or file or celery or django:
         if network:
             raise InvalidInput("give a name or --from, not both")
-        _show_merged(session, _read(session, made_by, file, celery, django, variable))
+        _show_merged(session, _read_recipes(session, made_by, file, celery, django, variable))
         return
     if variable:
         raise InvalidInput("an applied app has no variables", remedy="add --from or -f")
@@ -478,11 +489,11 @@ def export(
         _show_text(session, recipes.export(control, name))
 
 
-def _show_merged(session: Session, parsed: Sequence[recipes.Recipe]) -> None:
-    recipe, *others = parsed
+def _show_merged(session: Session, parsed_recipes: Sequence[recipes.Recipe]) -> None:
+    recipe, *others = parsed_recipes
     if others:
-        sources = ", ".join(found.source for found in parsed)
-        raise InvalidInput(f"found {len(parsed)} recipes", remedy=f"name one of {sources}")
+        sources = ", ".join(parsed.source for parsed in parsed_recipes)
+        raise InvalidInput(f"found {len(parsed_recipes)} recipes", remedy=f"name one of {sources}")
     given_network.warn_of_others(session, [recipe.spec.name])
     warn_ignored(session.flags, {"--environment": session.flags.environment}, "on a merged recipe")
     for warning in recipe.warnings:
@@ -506,7 +517,7 @@ def _show_text(session: Session, text: str) -> None:
 
 
 @ssh_calls.on_client
-def _read(
+def _read_recipes(
     session: Session,
     argument: str,
     files: list[str] | None,
@@ -518,16 +529,19 @@ def _read(
     from flowctl.services.networks import python_flows
 
     ssh_calls.require_named(argument, *files or (), *celery or (), django, *assignments or ())
-    first = python_flows.place_of(argument, celery=celery or (), django=django)
-    places = [*filter(None, [first]), *(files or ())]
-    if not (places and all(places)):  # an empty name comes from an unset variable of a script
+    main_location = python_flows.place_of(argument, celery=celery or (), django=django)
+    locations = [*filter(None, [main_location]), *(files or ())]
+    if not (locations and all(locations)):  # an empty name comes from an unset variable of a script
         raise InvalidInput(
-            "no app or recipe given" + (" after -f" if places else ""),
+            "no app or recipe given" + (" after -f" if locations else ""),
             remedy="give MODULE:APP, a file or folder, or - for stdin",
         )
     variables = given_variables(assignments)
     read = partial(
-        python_flows.read, places, variables=variables, stdin=read_stdin() if "-" in places else b""
+        python_flows.read,
+        locations,
+        variables=variables,
+        stdin=read_stdin() if "-" in locations else b"",
     )
 
     def applied(network: str) -> NetworkSpec | None:
@@ -537,23 +551,23 @@ def _read(
     if application := next(filter(None, celery or ()), django):
         print_message(session.flags, f"importing {application}")
         with session.control() as control:
-            parsed = read(control=control)
+            parsed_recipes = read(control=control)
     else:
-        parsed = read(applied=applied)
-    recipes.name_sources(recipe.spec for recipe in parsed)
-    return [with_checkout(recipe) for recipe in parsed]
+        parsed_recipes = read(applied=applied)
+    recipes.name_sources(recipe.spec for recipe in parsed_recipes)
+    return [with_checkout(recipe) for recipe in parsed_recipes]
 
 
 def show_plans(
     session: Session, plans: Sequence[Plan], compared: Sequence[Comparison] = ()
 ) -> None:
     """Print plans without carrying them out, and their comparisons if there are any."""
-    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
-        emit("".join([*map(_text, plans), *map(_comparison_text, compared)]))
+    if not is_for_programs(session.flags):
+        emit("".join([*map(_plan_text, plans), *map(_comparison_text, compared)]))
         return
     documents = [
         plan_document(planned.changes, planned.waiting, planned.revision, planned.affected)
-        | _remarks(planned)
+        | _warnings_and_notes(planned)
         | {"canary": builtin(planned.canary)}
         for planned in plans
     ]
@@ -563,7 +577,7 @@ def show_plans(
     show_object("plan", {"items": documents}, session.flags, names)
 
 
-def _text(planned: Plan) -> str:
+def _plan_text(planned: Plan) -> str:
     text = plan_text(planned.changes, planned.waiting, planned.affected, planned.words)
     if canary := planned.canary:
         text += f"canary: {', '.join(canary.processors)}, for {canary.share:g}% of the runs\n"
@@ -576,13 +590,7 @@ def _comparison_text(comparison: Comparison) -> str:
     return "\n" + "".join(f"{row.text}\n" for row in comparison_lines(comparison))
 
 
-def _leave(plans: Sequence[Plan], *, exit_code: bool) -> None:
+def _exit_if_changed(plans: Sequence[Plan], *, exit_code: bool) -> None:
     """Exit with the code for changes, if there are any and `--exit-code` is given."""
-    if exit_code and _changing(plans):
+    if exit_code and _plans_with_changes(plans):
         raise typer.Exit(exit_codes.CHANGES)
-
-
-def _is_terminal() -> bool:
-    import sys
-
-    return sys.stdin.isatty()

@@ -69,7 +69,7 @@ from flowctl.services.records.call_selectors import selecting
 from flowctl.services.runs import removed_failures
 from flowctl.services.values.edited_inputs import with_marks
 
-_MANY = 100_000
+_MAX_SELECTED = 100_000
 """The most failed calls that `retry` and `rm` select with filters."""
 
 app = command_app(cls=ListGroup)
@@ -142,25 +142,28 @@ def ls(
     session = session_of(ctx)
     with session.control() as control:
         call_filter = replace(call_filter_of(control, since, "", tag, ran_by), limit=limit)
-        which = _of_name(control, processor, Choice(socket=socket, type=type_, filter=call_filter))
+        choice = _limited_to(
+            control, processor, Choice(socket=socket, type=type_, filter=call_filter)
+        )
         if is_whole(ctx, session.flags, "limit"):
-            parts = tables(
-                replays.failure_pages(control, which), partial(_errors, control, is_page=True)
+            pages = tables(
+                replays.failure_pages(control, choice),
+                partial(_errors_table, control, is_page=True),
             )
-            show_whole(parts, session.flags, lambda: _refuse_unknown(control, which))
+            show_whole(pages, session.flags, lambda: _refuse_unknown(control, choice))
             return
-        one_more = replace(which.filter, limit=limit + 1)
-        failed = replays.failures(control, replace(which, filter=one_more))
+        one_more = replace(choice.filter, limit=limit + 1)
+        failed = replays.failures(control, replace(choice, filter=one_more))
         if not failed:
-            _refuse_unknown(control, which)
+            _refuse_unknown(control, choice)
         footer = cut_footer(len(failed), limit, "--limit")
         del failed[limit:]
-        if not full or session.flags.output not in (OutputFormat.TABLE, OutputFormat.WIDE):
-            table = replace(_errors(control, failed), footer=footer)
+        if not full or is_for_programs(session.flags):
+            table = replace(_errors_table(control, failed), footer=footer)
             show_table(wording.table(control, table), session.flags)
             return
         by_id = {call.id: call for call in failed}
-        shaped = shape_table(wording.table(control, _errors(control, failed)), session.flags)
+        shaped = shape_table(wording.table(control, _errors_table(control, failed)), session.flags)
         for name, row in zip(shaped.names, shaped.rows, strict=True):
             call = by_id[CallId(name.removeprefix("call/"))]
             emit_styled(grid(replace(shaped, rows=(row,)), session.flags))
@@ -170,26 +173,26 @@ def ls(
             print_message(session.flags, footer)
 
 
-def _errors(control: Control, failed: Sequence[Call], *, is_page: bool = False) -> Table:
+def _errors_table(control: Control, failed: Sequence[Call], *, is_page: bool = False) -> Table:
     replayed = earlier_replays.of_calls(control, failed)
     return errors_view(failed, control.clock.now(), replayed, is_page=is_page)
 
 
-def _of_name(control: Control, name: str, which: Choice) -> Choice:
+def _limited_to(control: Control, name: str, choice: Choice) -> Choice:
     """Return a choice that is also limited to a task or a processor, if one is named."""
     if not (name and (has_socket(name) or sockets.as_task(control, name))):
-        return replace(which, processor=name)
-    if which.socket and sockets.find(control, name) != sockets.find(control, which.socket):
+        return replace(choice, processor=name)
+    if choice.socket and sockets.find(control, name) != sockets.find(control, choice.socket):
         raise InvalidInput(
-            f"{name} and --task {which.socket} are different tasks", remedy="give one of them"
+            f"{name} and --task {choice.socket} are different tasks", remedy="give one of them"
         )
-    return replace(which, socket=name)
+    return replace(choice, socket=name)
 
 
-def _refuse_unknown(control: Control, which: Choice) -> None:
+def _refuse_unknown(control: Control, choice: Choice) -> None:
     """Raise `NotFound` if the processor or socket does not exist."""
-    named = replace(which.filter, socket=which.socket)
-    empty_listing.check(control, "call", Selection(processor=which.processor, calls=named))
+    named = replace(choice.filter, socket=choice.socket)
+    empty_listing.check(control, "call", Selection(processor=choice.processor, calls=named))
 
 
 @app.command(name="show", epilog="flowctl errors show 3f9a1c")
@@ -199,7 +202,7 @@ def show(ctx: typer.Context, names: Names = None) -> None:
     if not names:
         raise InvalidInput("no call given", remedy="`flowctl errors` lists failed calls")
     with session.control() as control:
-        for call in replays.failures(control, Choice(names=_bare(names))):
+        for call in replays.failures(control, Choice(names=_call_ids(names))):
             show_sheet(kinds.sheet(control, "call", call.id), session.flags)
 
 
@@ -233,11 +236,13 @@ def explain(
     if recipe and not test:
         raise InvalidInput("--recipe needs --test", remedy="add --test FILE")
     with session.control() as control:
-        span = call_filter_of(control, since, before, tag, ran_by)
-        which = _of_name(control, processor, Choice(socket=socket, type=type_, filter=span))
-        explained, left_out = failures.explain(control, which)
+        call_filter = call_filter_of(control, since, before, tag, ran_by)
+        choice = _limited_to(
+            control, processor, Choice(socket=socket, type=type_, filter=call_filter)
+        )
+        explained, left_out = failures.explain(control, choice)
         if not explained:
-            _refuse_unknown(control, which)
+            _refuse_unknown(control, choice)
         _show_explanations(session, control, explained, left_out)
         if test:
             from flowctl.services.local import reproductions
@@ -269,7 +274,7 @@ def _show_explanations(
 def retry(
     ctx: typer.Context,
     names: Names = None,
-    whole: Annotated[
+    of_runs: Annotated[
         bool, typer.Option("--run", help="Retry all failed calls in the runs of these IDs.")
     ] = False,
     every: Every = False,
@@ -292,10 +297,10 @@ def retry(
     session = session_of(ctx)
     warn_ignored(session.flags, {"--text": text and input_ is None}, "without --input")
     with session.control() as control:
-        span = call_filter_of(control, since, before, tag, ran_by)
-        which = _choice(names, every, processor, socket, type_, span)
-        is_named = bool(names) and not whole
-        with _to_retry(control, which, whole=whole) as failed:
+        call_filter = call_filter_of(control, since, before, tag, ran_by)
+        choice = _choice_by_ids_or_filters(names, every, processor, socket, type_, call_filter)
+        is_named = bool(names) and not of_runs
+        with _selected_failures(control, choice, of_runs=of_runs) as failed:
             chosen = failed
             if not is_named:
                 needs_input = input_ is None and not edit
@@ -304,8 +309,8 @@ def retry(
                 raise InvalidInput(f"--edit needs exactly one call, got {len(chosen)}")
             warning = handled_failures.retry_warning(control, chosen)
             session.confirm_despite(warning, f"Retry {plural(len(chosen), 'call')}?", yes=yes)
-            given = _input(control, chosen[0], edit, input_, text=text) if chosen else None
-            repeats = replays.retry(control, chosen, given, named=is_named)
+            new_input = _new_input(control, chosen[0], edit, input_, text=text) if chosen else None
+            repeats = replays.retry(control, chosen, new_input, named=is_named)
             _show_repeats(session, control, repeats, "sent again")
 
 
@@ -328,24 +333,24 @@ def _retriable(
     return chosen
 
 
-def _failures(control: Control, which: Choice) -> list[Call]:
-    chosen = replays.failures(control, which) + replays.unrecorded(control, which)
+def _failures(control: Control, choice: Choice) -> list[Call]:
+    chosen = replays.failures(control, choice) + replays.unrecorded(control, choice)
     if not chosen:
-        _refuse_unknown(control, which)
+        _refuse_unknown(control, choice)
     return chosen
 
 
 @contextmanager
-def _to_retry(control: Control, which: Choice, *, whole: bool) -> Iterator[list[Call]]:
+def _selected_failures(control: Control, choice: Choice, *, of_runs: bool) -> Iterator[list[Call]]:
     """Yield the selected failures, or those of the named runs; a run without any is an error."""
-    if not whole:
-        yield _failures(control, which)
+    if not of_runs:
+        yield _failures(control, choice)
         return
     from flowctl.services.runs import run_calls  # other commands here do not need it
 
-    if not which.names:
+    if not choice.names:
         raise InvalidInput("--run needs IDs", remedy="flowctl ls runs --status failed")
-    with collected(which.names, partial(run_calls.failed, control)) as failed:
+    with collected(choice.names, partial(run_calls.failed, control)) as failed:
         yield list({call.id: call for call in failed}.values())
 
 
@@ -369,17 +374,17 @@ def rm(
     """
     session = session_of(ctx)
     with session.control() as control:
-        span = call_filter_of(control, since, before, tag, ran_by)
-        which = _choice(names, every, processor, socket, type_, span)
-        chosen = replays.failures(control, replace(which, repeated=True))
-        chosen += replays.unrecorded(control, which)
+        call_filter = call_filter_of(control, since, before, tag, ran_by)
+        choice = _choice_by_ids_or_filters(names, every, processor, socket, type_, call_filter)
+        chosen = replays.failures(control, replace(choice, repeated=True))
+        chosen += replays.unrecorded(control, choice)
         if not chosen:
-            _refuse_unknown(control, which)
+            _refuse_unknown(control, choice)
             print_message(session.flags, "no matching failed calls")
             if is_for_programs(session.flags):
                 show_object("deleted", {"count": 0}, session.flags, ())
             return
-        removed_failures.refuse_other_work(control, span.tags, chosen)
+        removed_failures.refuse_other_work(control, call_filter.tags, chosen)
         session.confirm(f"Delete {plural(len(chosen), 'failed call')}?", yes=yes or bool(names))
         count = removed_failures.remove(control, chosen)
         show_deleted(session.flags, "failed call", count)
@@ -423,13 +428,15 @@ def replay(
     warn_ignored(session.flags, {"--text": text and input_ is None}, "without --input")
     with session.control() as control:
         if not names:
-            which = replace(call_filter_of(control, since, before, tag, ran_by), socket=socket)
+            call_filter = replace(
+                call_filter_of(control, since, before, tag, ran_by), socket=socket
+            )
             _replay_selected(
-                session, control, sockets.in_filter(control, which), dry_run=dry_run, yes=yes
+                session, control, sockets.in_filter(control, call_filter), dry_run=dry_run, yes=yes
             )
             return
         if dry_run:
-            _preview_named(session, control, _bare(names), input_, text=text)
+            _preview_named(session, control, _call_ids(names), input_, text=text)
             return
         repeats: list[Repeat] = []
 
@@ -437,11 +444,11 @@ def replay(
             old = calls.find(control, name)
             warning = earlier_replays.warning(earlier_replays.of_calls(control, [old]))
             session.confirm_despite(warning, "Replay it again?", yes=yes)
-            given = _input(control, old, edit, input_, text=text)
-            repeats.append(replays.replay(control, old.id, given))
+            new_input = _new_input(control, old, edit, input_, text=text)
+            repeats.append(replays.replay(control, old.id, new_input))
 
         try:
-            for_each(_bare(names), replay_call)
+            for_each(_call_ids(names), replay_call)
         finally:
             if repeats:  # these run even if others failed
                 _show_repeats(session, control, repeats, "replayed")
@@ -457,17 +464,17 @@ def _check_replay(is_named: bool, *, is_selected: bool, is_narrowed: bool, has_i
 
 
 def _replay_selected(
-    session: Session, control: Control, which: CallFilter, *, dry_run: bool, yes: bool
+    session: Session, control: Control, call_filter: CallFilter, *, dry_run: bool, yes: bool
 ) -> None:
     from flowctl.output.render.calls.replay_plans import plan_text
     from flowctl.services.runs import replay_plans  # other commands here do not need them
 
     flags = session.flags
     if dry_run:
-        _show_plan(flags, replay_plans.plan(control, which))
+        _show_plan(flags, replay_plans.plan(control, call_filter))
         return
     control.refuse_readonly()
-    plan = replay_plans.plan(control, which)
+    plan = replay_plans.plan(control, call_filter)
     print_message(flags, plan_text(plan).rstrip())
     if plan.calls:
         session.confirm(f"Repeat {plural(len(plan.calls), 'call')}?", yes=yes)
@@ -478,12 +485,17 @@ def _replay_selected(
 
 
 def _preview_named(
-    session: Session, control: Control, names: Sequence[str], given: str | None, *, text: bool
+    session: Session,
+    control: Control,
+    names: Sequence[str],
+    input_option: str | None,
+    *,
+    text: bool,
 ) -> None:
     from flowctl.services.runs import replay_plans  # other commands here do not need it
 
     named = [calls.find(control, name) for name in names]
-    edited = _input(control, named[0], False, given, text=text)
+    edited = _new_input(control, named[0], False, input_option, text=text)
     plan = replay_plans.plan_named(control, named, edited)
     if warning := earlier_replays.warning(earlier_replays.of_calls(control, named)):
         plan.warnings.append(warning)
@@ -501,7 +513,7 @@ def _show_plan(flags: Flags, plan: ReplayPlan) -> None:
         emit(plan_text(plan))
 
 
-def _bare(names: list[str]) -> tuple[str, ...]:
+def _call_ids(names: list[str]) -> tuple[str, ...]:
     """Return call IDs without a leading kind."""
     return tuple(name.removeprefix("call/") for name in names)
 
@@ -511,33 +523,43 @@ def call_filter_of(
 ) -> CallFilter:
     """Return the filter for the options that select calls."""
     now = control.clock.now()
-    span = CallFilter(since=moment(since, now), until=moment(before, now))
-    return selecting(control, span, tags, ran_by)
+    period = CallFilter(since=moment(since, now), until=moment(before, now))
+    return selecting(control, period, tags, ran_by)
 
 
-def _choice(
-    names: list[str] | None, every: bool, processor: str, socket: str, type_: str, span: CallFilter
+def _choice_by_ids_or_filters(
+    names: list[str] | None,
+    every: bool,
+    processor: str,
+    socket: str,
+    type_: str,
+    call_filter: CallFilter,
 ) -> Choice:
     """Return the selection of failed calls, either by IDs or by filters."""
-    if bool(names) == any((every, processor, socket, type_, span != CallFilter())):
+    has_filters = any((every, processor, socket, type_, call_filter != CallFilter()))
+    if bool(names) == has_filters:
         raise InvalidInput(
             "give either call IDs or filters",
             remedy="filters: --all, --task, --processor, --type, --since, --tag, --ran-by",
         )
-    span = replace(span, limit=_MANY)
+    call_filter = replace(call_filter, limit=_MAX_SELECTED)
     return Choice(
-        names=_bare(names or []), processor=processor, socket=socket, type=type_, filter=span
+        names=_call_ids(names or []),
+        processor=processor,
+        socket=socket,
+        type=type_,
+        filter=call_filter,
     )
 
 
-def _input(
-    control: Control, call: Call, edit: bool, given: str | None, *, text: bool
+def _new_input(
+    control: Control, call: Call, edit: bool, input_option: str | None, *, text: bool
 ) -> Payload | None:
     """Return the new input of a call, or None to keep its input."""
-    if given is not None and edit:
+    if input_option is not None and edit:
         raise InvalidInput("give --input or --edit, not both")
-    if given is not None:
-        content = _content(given)
+    if input_option is not None:
+        content = _input_bytes(input_option)
         return (
             calls.text_payload(texts.decode(content, "FILE"))
             if text
@@ -546,11 +568,11 @@ def _input(
     return _edit_input(control, call) if edit else None
 
 
-def _content(given: str) -> bytes:
+def _input_bytes(input_option: str) -> bytes:
     """Return the bytes of `--input`: the text itself, `@FILE`, or `-` for stdin."""
-    if given == "-":
+    if input_option == "-":
         return read_stdin()
-    return read_bytes(given[1:]) if given.startswith("@") else given.encode()
+    return read_bytes(input_option[1:]) if input_option.startswith("@") else input_option.encode()
 
 
 def _edit_input(control: Control, call: Call) -> Payload:
@@ -569,14 +591,14 @@ def _edit_input(control: Control, call: Call) -> Payload:
     return calls.json_payload(with_marks(before.body, calls.json_payload(after).body))
 
 
-def _show_repeats(session: Session, control: Control, repeats: list[Repeat], done: str) -> None:
+def _show_repeats(session: Session, control: Control, repeats: list[Repeat], verb: str) -> None:
     items = [
         {"id": repeat.id, "run_id": repeat.run_id, "replays": repeat.old.id} for repeat in repeats
     ]
     show_items("repeats", items, session.flags)
     if not is_for_programs(session.flags) or session.flags.output is OutputFormat.NAME:
-        print_message(session.flags, f"{plural(len(repeats), 'call')} {done}")
+        print_message(session.flags, f"{plural(len(repeats), 'call')} {verb}")
     for note in dict.fromkeys(note for repeat in repeats for note in repeat.notes):
         print_message(session.flags, note)
-    places = replays.by_socket(control, [repeat.old for repeat in repeats])
-    report_unserved(session, control, sorted(queue_of(*place) for place in places))
+    socket_addresses = replays.by_socket(control, [repeat.old for repeat in repeats])
+    report_unserved(session, control, sorted(queue_of(*address) for address in socket_addresses))

@@ -37,6 +37,7 @@ from flowctl.output.render.basics.layouts import FILE as LAYOUTS
 from flowctl.output.render.basics.layouts import Layouts, layouts_of
 from flowctl.output.render.basics.table import Table
 from flowctl.output.render.networks import flow_tables as flow_views
+from flowctl.output.render.networks import network_tree
 from flowctl.recipe.syntax.times import moment
 from flowctl.services.control import Control
 
@@ -349,7 +350,7 @@ def _tree(session: Session, control: Control, name: str) -> None:
 
     whole = networks.topology(control, name)
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
-        emit(flow_views.tree(whole, networks.hosts(control, name)))
+        emit(network_tree.tree(whole, networks.hosts(control, name)))
     else:
         shown = [sockets.as_shown(control, socket) for socket in whole.sockets]
         show_object("network", flow_views.document_of(whole, shown), session.flags, [name])

@@ -73,7 +73,7 @@ _MEANT = {
 _FURTHER_HELP = "flowctl help COMMAND shows its options; flowctl help --all lists all commands.\n"
 
 
-class CommandPlace(NamedTuple):
+class LazyCommand(NamedTuple):
     """The module of a command, and its entry in `flowctl help --all`."""
 
     module: str
@@ -87,7 +87,7 @@ class CommandPlace(NamedTuple):
 class LazyGroup(TyperGroup):
     """A group that loads its commands from `places`, which subclasses set."""
 
-    places: dict[str, CommandPlace] = {}
+    places: dict[str, LazyCommand] = {}
     daily: Sequence[Mapping[str, Mapping[str, str]]] = ()
     """The columns of the short help: sections, with a summary for each command."""
 
@@ -143,7 +143,7 @@ def _column(sections: Mapping[str, Mapping[str, str]]) -> list[str]:
     return lines[1:]
 
 
-def load(place: CommandPlace, name: str) -> Any:
+def load(place: LazyCommand, name: str) -> Any:
     """Import a command: the attribute `app` of its module, unless `place` names another."""
     module_name, _, attribute = place.module.partition(":")
     app = getattr(import_module(module_name), attribute or "app")

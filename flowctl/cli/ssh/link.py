@@ -1,8 +1,8 @@
 """The messages between client and host, on the stdin and stdout of one SSH session.
 
-Each is a *frame*: its kind, its length and its content. Both ends have the same version of flowctl.
-The main thread of an end makes calls and answers them (`flowctl.base.system.ssh_calls`); a call may
-cause one in the other direction before it returns.
+Each message is sent as a frame with its kind, length and content. Both ends have the same version
+of flowctl. The main thread of an end makes calls and answers them
+(`flowctl.base.system.ssh_calls`); a call may cause one in the other direction before it returns.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Listings and details of what waits in the database.
 
-A *wait* is the calls of one socket that wait for one reason, such as a limit, a delay or a join.
+A `Wait` counts the calls of one socket that wait for one reason, such as a limit or a join.
 """
 
 from __future__ import annotations

@@ -1,11 +1,9 @@
 """The task that replaces `celery beat` where the application's code decides what is due.
 
 A schedule calls it every few seconds, never twice at once. It either checks some entries of
-`beat_schedule`, or gives a turn to the application's own scheduler, such as that of
-django-celery-beat.
+`beat_schedule`, or runs the application's own scheduler, such as that of django-celery-beat.
 
-A *turn* is the work of one call: it checks repeatedly, during most of the interval between two
-calls. A *rest* is the time until the next check.
+One call checks repeatedly, during most of the interval until the next call.
 """
 
 from __future__ import annotations
@@ -41,11 +39,11 @@ application.
 """
 _RUNS = f"{TASK}.runs"
 _CLEANUP = "celery.backend_cleanup"
-_LONGEST_REST = timedelta(minutes=5)
+_LONGEST_PAUSE = timedelta(minutes=5)
 """After this, an entry is checked again at the latest, as in `celery beat`."""
-_SHORTEST_REST = 0.05
+_SHORTEST_PAUSE = 0.05
 _MOST_TICKS = 1000
-_REST_AFTER_ERROR = 60.0
+_PAUSE_AFTER_ERROR = 60.0
 SCHEDULER_TIMEOUT = 300
 """Seconds after which the call of a scheduler fails, so that one that waits for a lock is reported.
 """
@@ -205,17 +203,19 @@ class _Entries:
         times = {entry.name: self._check(entry) for entry in self.checked}
         if times != self._times:
             self._times = times
-            values = {name: list(both) for name, both in times.items()}
+            values = {name: list(entry_times) for name, entry_times in times.items()}
             self._records.write(self._key, values)
         now = self._app.now()
-        rests = (datetime.fromisoformat(both.next_check) - now for both in times.values())
-        return max(_SHORTEST_REST, min(rests, default=_LONGEST_REST).total_seconds())
+        pauses = (
+            datetime.fromisoformat(entry_times.next_check) - now for entry_times in times.values()
+        )
+        return max(_SHORTEST_PAUSE, min(pauses, default=_LONGEST_PAUSE).total_seconds())
 
     def _check(self, entry: Any) -> _Times:
         now = self._app.now()
         times = self._times.get(entry.name) or _Times(now.isoformat(), now.isoformat())
-        is_resting = now < datetime.fromisoformat(times.next_check) <= now + _LONGEST_REST
-        if is_resting and entry.name in _checked_entries:
+        is_pausing = now < datetime.fromisoformat(times.next_check) <= now + _LONGEST_PAUSE
+        if is_pausing and entry.name in _checked_entries:
             return times
         _checked_entries.add(entry.name)
         try:
@@ -227,10 +227,10 @@ class _Entries:
         except Exception as error:  # the other entries must still run
             log.exception("cannot check or send the entry %s", entry.name)
             self.errors.append(error)
-            seconds = _REST_AFTER_ERROR
-        longest = _LONGEST_REST.total_seconds()
-        rest = timedelta(seconds=longest if seconds is None else min(seconds, longest))
-        return times._replace(next_check=(now + rest).isoformat())
+            seconds = _PAUSE_AFTER_ERROR
+        longest = _LONGEST_PAUSE.total_seconds()
+        pause = timedelta(seconds=longest if seconds is None else min(seconds, longest))
+        return times._replace(next_check=(now + pause).isoformat())
 
     def _send(self, entry: Any, last_run: str) -> str:
         """Send an entry, and return the time of this run."""
@@ -259,32 +259,32 @@ class _Entries:
 def _check_entries(app: Any, records: Records, names: list[str]) -> list[str]:
     """Send those of these entries that are due, and return their names."""
     due_entries = _Entries(app, records, names)
-    _take_turn(due_entries.tick, check_interval(app, due_entries.checked))
+    _tick_during_interval(due_entries.tick, check_interval(app, due_entries.checked))
     due_entries.show()
     if due_entries.errors:
         raise due_entries.errors[0]
     return due_entries.sent
 
 
-def _take_turn(tick: Callable[[], float | None], seconds: float) -> None:
+def _tick_during_interval(tick: Callable[[], float | None], seconds: float) -> None:
     """Call `tick`, which returns the seconds until it is needed again, during most of an interval.
 
     Without the waits, the intervals of entries would grow to multiples of that of the calls.
     """
     end = time.monotonic() + 0.8 * seconds
     for _ in range(_MOST_TICKS):
-        rest = max(tick() or 0, 0)
-        if time.monotonic() + rest > end:
+        pause = max(tick() or 0, 0)
+        if time.monotonic() + pause > end:
             return
-        time.sleep(rest)
+        time.sleep(pause)
 
 
 def _run_scheduler(app: Any, records: Records, errors: list[Exception]) -> None:
-    """Give the application's scheduler a turn, and add the errors of its sends to `errors`.
+    """Run the application's scheduler for one interval; add the errors of its sends to `errors`.
 
     One that raises is replaced, as `celery beat` would be.
     """
-    if not _claim_turn(records):
+    if not _record_as_last_process(records):
         close(app)  # its entries lack what the other one has sent
     if app in _schedulers:
         try:
@@ -358,10 +358,10 @@ def _show_scheduler(scheduler: Any, records: Records) -> None:
     records.show(rows)
 
 
-def _claim_turn(records: Records) -> bool:
-    """Record that this process has the turn; return whether it also had the last one.
+def _record_as_last_process(records: Records) -> bool:
+    """Record that this process runs the scheduler; return whether it also did last time.
 
-    Two processes can take turns for a moment, while one replaces the other.
+    Two processes can alternate for a moment, while one replaces the other.
     """
     key = f"{TASK}.turn"
     had_last = bool(records.read(key) == _PROCESS)
@@ -382,7 +382,7 @@ def _use_scheduler(app: Any, records: Records, errors: list[Exception]) -> None:
 
     try:
         with _noting_failed_sends(scheduler, errors):
-            _take_turn(tick, interval(app, SCHEDULER_EVERY))
+            _tick_during_interval(tick, interval(app, SCHEDULER_EVERY))
         scheduler.sync()
     except BaseException:
         close(app)

@@ -1,6 +1,6 @@
 """The value of `--celery`: the name of an application, or the command lines of its processes. Pure.
 
-There is one command on each line. Its *launcher* is the part before `worker` or `beat`, such as
+There is one command on each line. `launcher` is the part before `worker` or `beat`, such as
 `celery -A shop` or `python manage.py celery`.
 """
 

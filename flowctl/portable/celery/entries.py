@@ -1,8 +1,8 @@
 """What the result backend stores beside the records of calls, and what it reads about a task. Pure.
 
 The entry of a task has the ID of its call. A chord has an entry for its size, its body and each
-finished part. These are its *members*, and their IDs begin with that of the chord. Their numbers
-add up to `SIZED` when it is complete: with two parts, the size has `SIZED + 2` and each part -1.
+finished part. The IDs of these entries begin with the ID of the chord. Their numbers add up to
+`SIZED` when it is complete: with two parts, the size has `SIZED + 2` and each part -1.
 
 A task ID that may be sent more than once has an empty entry for each of its calls, so that `revoke`
 finds them.

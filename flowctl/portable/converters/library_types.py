@@ -4,7 +4,7 @@ The library writes and checks a value. `dump` then loads the JSON as the receive
 the `arrived` value with the `sent` one. A difference is refused, unless the declarations of the
 model cause it and a second trip would change nothing more. Such a difference causes a warning.
 
-A *row* is an object of a *table*, a class of SQLModel with `table=True`; see `table_rows.py`.
+`table_rows.py` handles the objects of SQLModel classes with `table=True`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Writes which fields of pydantic models were never set into their JSON, and restores that.
 
-The *mark* is the member `UNSET` of a model's JSON object, which lists these fields. With it,
-`exclude_unset` gives the same at the receiver as at the sender. `written` is the JSON of `value`.
+The key `UNSET` of a model's JSON object marks these fields. With that mark, `exclude_unset` gives
+the same at the receiver as at the sender. `written` is the JSON of `value`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Python values as JSON with references, and the files that these refer to.
 
 `references.py` describes a reference, and `value_formats.py` the files of values that are not JSON.
-The *marks* of unset fields are explained in `unset_marks.py`.
+`unset_marks.py` handles the key that lists unset fields of pydantic models.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Which changes can have two sides in a rollout, and which apply to both.
 
-In a *rollout*, new code (the canary) gets a share of the runs, and the previous code gets the
-others. These are the two *sides* of a processor. Only the `CODE_FIELDS` can differ between them;
-everything else applies to both, except for sockets that are added with the canary. `names` are the
-processors that are to have two sides.
+The two sides of a processor are the canary, whose new code gets a share of the runs, and the
+previous code. Only the `CODE_FIELDS` can differ between the sides; everything else applies to both,
+except for sockets that are added with the canary. `names` are the processors that are to have two
+sides.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
 """What is known of the dependencies of a project before its tool has run.
 
 The other modules of this package fill one `Dependencies`, from which plans warn and hosts build an
-environment. The *tool* is uv, Poetry or pip. A *local package* is one inside the project. It is
-*imported* from its folder where possible, so that an edit needs no build; otherwise the tool
-installs it.
+environment. The tool is uv, Poetry or pip. A package inside the project is imported from its folder
+where possible, so that an edit needs no build; otherwise the tool installs the package.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """What a pyproject.toml declares: Python versions, import folders, extras and groups.
 
-The functions `add_...` record a package of the project in `Dependencies`. It is *imported* from its
-folder, so that an edit needs no build; an archive or a package with extension modules is
-*installed*.
+The functions `add_...` record a package of the project in `Dependencies`. The package is imported
+from its folder, so that an edit needs no build; an archive or a package with extension modules is
+installed.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
 """Prepare requirements files for pip; only the lines of flowctl and local packages change.
 
-flowctl is left out, because executors get it from their agent. A *local package* is a folder or
-archive in the project. If it needs no build, it is imported from its folder: its line becomes its
-name, and `_describe` records what it requires. Otherwise its line becomes `./PATH`, which the
-installer builds.
+flowctl is left out, because executors get it from their agent. If a package inside the project
+needs no build, it is imported from its folder: its line becomes its name, and `_describe` records
+what it requires. Otherwise its line becomes `./PATH`, which the installer builds.
 """
 
 from __future__ import annotations

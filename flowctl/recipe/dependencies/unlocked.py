@@ -1,8 +1,8 @@
 """Find the local packages and the addresses of a project of uv or Poetry that has no lock file.
 
-A *local package* is a folder or archive in the project. *Addresses* are the indexes, repositories
-and outside folders that packages may come from. A *source* is the table in which uv or Poetry gives
-a package a path, a repository or another setting.
+It finds folders and archives inside the project, and the indexes, repositories and outside folders
+that packages may come from. Both tools declare these in a table for each package, such as an item
+of `tool.uv.sources`.
 """
 
 from __future__ import annotations

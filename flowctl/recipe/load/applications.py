@@ -3,15 +3,14 @@
 The recipe overrides what was found, key by key. A source with a `snapshot`, as exports have, is
 complete.
 
-The import of an application gives one processor for each of its *queues*, and a socket for each
-task. Here, the queues that share the processor of a Celery worker count as one.
+The import of an application gives one processor for each of its queues, and a socket for each task.
+Here, the queues that share the processor of a Celery worker count as one.
 
-- A *head* is a processor whose source is an application to import, or the `source` at the top of
-  the recipe. If it is one of the queues, the others take only `_OF_CODE` from it. Otherwise all its
-  keys apply to all queues.
-- A processor without `source`, `type` and `network` *refines* the queue of its name:
+- The importer is the processor whose `source` names the application, or the `source` at the top of
+  the recipe. If the importer is named after a queue, the other queues take only `_CODE_KEYS` from
+  it. Otherwise all keys of the importer apply to all queues.
+- A processor without `source`, `type` and `network` changes the queue of its name:
   `mail: {concurrency: 8}` changes only that key.
-- The *home* of a socket is the queue to which the application routes its task.
 """
 
 from __future__ import annotations
@@ -32,12 +31,12 @@ from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.document import MappingNode, Node, child, entries_of, tree_of
 from flowctl.recipe.syntax.schema import PROCESSOR
 
-_OF_CODE = frozenset(
+_CODE_KEYS = frozenset(
     {"source", "requirements", "env", "env_file", "python", "container", "run_as", "fork_executors"}
 )
 """The keys that all queues take from the processor that names their application."""
-_KEYS = frozenset({"celery", "django"})
-_SIZES = frozenset({"concurrency", "scale"})
+_FRAMEWORK_KEYS = frozenset({"celery", "django"})
+_CONCURRENCY_KEYS = frozenset({"concurrency", "scale"})
 _EVERY_QUEUE = ""
 """The name under which the `source` at the top of a recipe is handled."""
 
@@ -65,7 +64,7 @@ def has_application(document: Node) -> bool:
     """Return whether a document names a Celery or Django application."""
     owners = [document, *(entry.value for entry in entries_of(child(document, "processors")))]
     sources = (entries_of(child(owner, "source")) for owner in owners)
-    return any(entry.key in _KEYS for source in sources for entry in source)
+    return any(entry.key in _FRAMEWORK_KEYS for source in sources for entry in source)
 
 
 def with_socket_names(document: MappingNode) -> MappingNode:
@@ -99,28 +98,32 @@ def with_applications(
     """
     given = dict(recipe.get("processors", {}))
     if "source" in recipe:
-        if not _is_open(recipe) and not notes.has("source"):
+        if not _needs_import(recipe) and not notes.has("source"):
             remedy = "give it `celery` or `django` and no `snapshot`, or move it into a processor"
             notes.add("source", "the source of a network is an application to import", remedy)
         given = {_EVERY_QUEUE: {"source": recipe["source"]}, **given}
-    heads = [name for name, values in given.items() if name == _EVERY_QUEUE or _is_open(values)]
-    refining = {name for name, values in given.items() if not values.keys() & PROCESSOR.either}
+    importers = [
+        name for name, values in given.items() if name == _EVERY_QUEUE or _needs_import(values)
+    ]
+    without_source = {
+        name for name, values in given.items() if not values.keys() & PROCESSOR.either
+    }
     done: dict[str, Values] = {}
-    while heads:
-        source = given[heads[0]]["source"]
-        same_source = [name for name in heads if given[name]["source"] == source]
-        heads = [name for name in heads if name not in same_source]
-        head = _head(recipe, same_source[0], given[same_source[0]], folder, notes)
-        if discover and not notes.problems and (application := discover(head)):
+    while importers:
+        source = given[importers[0]]["source"]
+        same_source = [name for name in importers if given[name]["source"] == source]
+        importers = [name for name in importers if name not in same_source]
+        importer = _importer_spec(recipe, same_source[0], given[same_source[0]], folder, notes)
+        if discover and not notes.problems and (application := discover(importer)):
             merge = _Merge(recipe, application, notes)
-            names = [name for name in refining if name in merge.queues or not heads]
+            names = [name for name in without_source if name in merge.queues or not importers]
             completed = merge.processors({name: given.pop(name) for name in [*same_source, *names]})
         else:
-            names = [*refining]
+            names = [*without_source]
             completed = {
                 name: {"source": source, **given.pop(name)} for name in [*same_source, *names]
             }
-        refining -= {*names}
+        without_source -= {*names}
         for name in completed.keys() & {*given, *done}:
             message = "is also the name of a queue of the application"
             notes.add(f"processors.{name}", message, "rename the processor or the queue")
@@ -129,20 +132,24 @@ def with_applications(
     return {**recipe, "processors": given | done}
 
 
-def _head(recipe: Values, name: str, values: Values, folder: str, notes: Notes) -> ProcessorSpec:
+def _importer_spec(
+    recipe: Values, name: str, values: Values, folder: str, notes: Notes
+) -> ProcessorSpec:
     """Return the processor that names an application, and report the problems of its keys."""
-    head_notes = Notes()
-    (spec,) = build({**recipe, "processors": {name: values}}, folder, head_notes).spec.processors
-    for problem in head_notes.problems:
+    importer_notes = Notes()
+    (spec,) = build(
+        {**recipe, "processors": {name: values}}, folder, importer_notes
+    ).spec.processors
+    for problem in importer_notes.problems:
         if problem.path.startswith(f"processors.{name}.") and not notes.problems:
             notes.add(problem.path.removeprefix("processors.."), problem.message, problem.remedy)
     return spec
 
 
-def _is_open(values: Values) -> bool:
+def _needs_import(values: Values) -> bool:
     """Return whether the source of a processor or recipe is an application to import."""
     source = values.get("source", {})
-    return bool(source.keys() & _KEYS) and "snapshot" not in source
+    return bool(source.keys() & _FRAMEWORK_KEYS) and "snapshot" not in source
 
 
 def _with_schedules(recipe: Values, application: Application) -> Mapping[str, Values]:
@@ -169,7 +176,7 @@ class _Merge:
             name: self._read(f"processors.{name}", values)
             for name, values in _with_schedules(recipe, application).items()
         }
-        self._homes = {
+        self._queue_of_socket = {
             socket: queue for queue, values in self.queues.items() for socket in values["sockets"]
         }
 
@@ -182,27 +189,29 @@ class _Merge:
 
     def processors(self, declared: dict[str, Values]) -> dict[str, Values]:
         """Return all processors; the first declared one has the source."""
-        head, first = next(iter(declared.items()))
+        importer, importer_keys = next(iter(declared.items()))
         if reason := self._application.local_reason:
             remedy = "write `path` instead of `project`, or change the settings of the application"
-            path = f"processors.{head}.source" if head else "source"
+            path = f"processors.{importer}.source" if importer else "source"
             self._notes.add(path, f"tasks would run in a copy of the project, but {reason}", remedy)
-        shared = {key: value for key, value in first.items() if key in _OF_CODE}
-        moved: dict[str, dict[str, Values]] = {}
-        if head not in self.queues and OTHER_TASKS not in first.get("sockets", {}):
-            shared = dict(declared.pop(head))  # it is no queue, so it stands for all of them
+        shared = {key: value for key, value in importer_keys.items() if key in _CODE_KEYS}
+        sockets_by_queue: dict[str, dict[str, Values]] = {}
+        if importer not in self.queues and OTHER_TASKS not in importer_keys.get("sockets", {}):
+            shared = dict(declared.pop(importer))  # it is no queue, so it stands for all of them
             for name, keys in shared.pop("sockets", {}).items():
-                if task_socket := self._task_socket(f"processors.{head}", name, keys):
-                    moved.setdefault(self._homes[task_socket], {})[name] = keys
+                if task_socket := self._task_socket(f"processors.{importer}", name, keys):
+                    sockets_by_queue.setdefault(self._queue_of_socket[task_socket], {})[name] = keys
         processors = {}
         for name in {**self.queues, **declared}:
             values = declared.get(name, {})
-            start = {} if "source" in values and name != head else shared
+            inherited = {} if "source" in values and name != importer else shared
             if name == BEAT_PROCESSOR:
-                start = {key: value for key, value in start.items() if key not in _SIZES}
-            sockets = moved.get(name, {}) | values.get("sockets", {})
+                inherited = {
+                    key: value for key, value in inherited.items() if key not in _CONCURRENCY_KEYS
+                }
+            sockets = sockets_by_queue.get(name, {}) | values.get("sockets", {})
             processors[name] = self._processor(
-                name, _override(start, values) if name != head else values, sockets
+                name, _override(inherited, values) if name != importer else values, sockets
             )
         extend_protections(processors)
         return processors
@@ -210,7 +219,9 @@ class _Merge:
     def _processor(self, name: str, declared: Values, sockets: Values) -> Values:
         discovered = self.queues.get(name) or self._other_queue(name, declared)
         if name in self._pinned:
-            discovered = {key: value for key, value in discovered.items() if key not in _SIZES}
+            discovered = {
+                key: value for key, value in discovered.items() if key not in _CONCURRENCY_KEYS
+            }
         merged = dict(discovered["sockets"])
         for socket, keys in sockets.items():
             merged[socket] = self._socket(name, socket, keys, merged.get(socket))
@@ -221,7 +232,7 @@ class _Merge:
 
     def _other_queue(self, name: str, declared: Values) -> Values:
         """Return the processor of a queue that only the recipe names."""
-        if owner := self._sharing(name):
+        if owner := self._processor_sharing(name):
             message = f"the queue {name} runs in the processor {owner}"
             remedy = f"refine {owner}, or give the queue a separate worker in `celery`"
             self._notes.add(f"processors.{name}", message, remedy)
@@ -231,10 +242,10 @@ class _Merge:
             self._application.warn(
                 f"no task is routed to {name}: it gets only those that are sent to this queue{hint}"
             )
-        like = max(self.queues.values(), key=lambda values: "scale" in values)
-        return like | {"sockets": {OTHER_TASKS: {"task": OTHER_TASKS}}}
+        template = max(self.queues.values(), key=lambda values: "scale" in values)
+        return template | {"sockets": {OTHER_TASKS: {"task": OTHER_TASKS}}}
 
-    def _sharing(self, queue: str) -> str:
+    def _processor_sharing(self, queue: str) -> str:
         """Return the processor that a queue shares with others; empty if there is none."""
         for name, values in self.queues.items():
             shared = (keys.get("celery_queue") for keys in values["sockets"].values())
@@ -245,13 +256,17 @@ class _Merge:
     def _socket(self, queue: str, name: str, keys: Values, discovered: Values | None) -> Values:
         if discovered is None:
             task_socket = self._task_socket(f"processors.{queue}", name, keys)
-            home = (
-                self.queues[self._homes[task_socket]]["sockets"][task_socket] if task_socket else {}
+            routed_socket = (
+                self.queues[self._queue_of_socket[task_socket]]["sockets"][task_socket]
+                if task_socket
+                else {}
             )
-            discovered = {key: value for key, value in home.items() if key in ("task", "rate")}
+            discovered = {
+                key: value for key, value in routed_socket.items() if key in ("task", "rate")
+            }
             if task_socket == name and not is_protected(keys):
                 self._application.warn(
-                    f"{discovered['task']} is routed to {self._homes[task_socket]}: "
+                    f"{discovered['task']} is routed to {self._queue_of_socket[task_socket]}: "
                     f"{queue}.{name} gets only "
                     "the calls that are sent to its queue"
                 )
@@ -260,18 +275,18 @@ class _Merge:
 
     def _task_socket(self, path: str, name: str, keys: Values) -> str:
         """Return the application's socket for the task of a declared one; report if it has none."""
-        socket = name if name in self._homes else name_of(keys.get("task", name))
-        if socket not in self._homes:
+        socket = name if name in self._queue_of_socket else name_of(keys.get("task", name))
+        if socket not in self._queue_of_socket:
             message = f'the application has no task "{keys.get("task", name)}"'
             self._notes.add(
-                f"{path}.sockets.{name}", message, self._notes.hint(socket, self._homes)
+                f"{path}.sockets.{name}", message, self._notes.hint(socket, self._queue_of_socket)
             )
-        return socket if socket in self._homes else ""
+        return socket if socket in self._queue_of_socket else ""
 
 
 def _override(values: Values, other: Values) -> dict[str, Any]:
     """Return the keys of a processor with others on top; variables and their files are added."""
-    replaced = _SIZES if other.keys() & _SIZES else ()
+    replaced = _CONCURRENCY_KEYS if other.keys() & _CONCURRENCY_KEYS else ()
     return {
         **{key: value for key, value in values.items() if key not in replaced},
         **other,

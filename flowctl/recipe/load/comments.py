@@ -1,7 +1,8 @@
 """Comments in recipes that flowctl writes.
 
-A comment belongs to a *path*, such as `processors.price.retry` or `plugs[0]`. A network stores the
-comments of its recipe (`kept_comments.py`), with the name of a plug in place of its number.
+A comment belongs to the path of a value, such as `processors.price.retry` or `plugs[0]`. A network
+stores the comments of its recipe (`kept_comments.py`), with the name of a plug in place of its
+number.
 """
 
 from __future__ import annotations

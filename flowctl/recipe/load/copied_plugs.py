@@ -1,8 +1,8 @@
 """Names of the plugs of copies that stay as they are when processors are renamed. Pure.
 
-With `vat: {network: tax}`, the *user* `vat` gets *copies* of the processors and plugs of `tax`,
-whose names begin with `vat-`. A *carrier* is a plug to or from a copy, which carries out a plug
-that the recipe declares at `vat`. See `embedding.py`.
+With `vat: {network: tax}`, the placeholder `vat` gets copies of the processors and plugs of `tax`,
+whose names begin with `vat-`. A plug that the recipe declares at `vat` is expanded to plugs at
+these copies (`embedding.py`).
 
 The name of such a plug is derived from those of processors. But values in a gather, and at a socket
 with `wait: all`, are matched by the name of their plug, also by workers that have not seen a
@@ -37,20 +37,20 @@ def wait_all_sockets(processors: Iterable[ProcessorSpec]) -> set[str]:
 
 
 class KeptNames:
-    """The names of the plugs in the database; `waiting` are the sockets with `wait: all`."""
+    """The names of the plugs in the database; `wait_all` are the sockets with `wait: all`."""
 
-    def __init__(self, present: Iterable[PlugSpec], waiting: Collection[str]) -> None:
-        self._waiting = waiting
+    def __init__(self, present: Iterable[PlugSpec], wait_all: Collection[str]) -> None:
+        self._wait_all = wait_all
         self._names = defaultdict[_Ends, list[str]](list)
         for plug in present:
             self._names[_ends(plug)].append(plug_name(plug))
 
-    def carrier(self, plug: PlugSpec, declared: str) -> PlugSpec:
-        """Return a plug that carries out the declared one, with the name that it keeps.
+    def expanded_plug(self, plug: PlugSpec, declared: str) -> PlugSpec:
+        """Return an expansion of the declared plug, with the name that it keeps.
 
-        If several do so, the name of each ends with its source.
+        If there are several expansions, the name of each ends with its source.
         """
-        if plug_name(plug) == declared or not (plug.gather or plug.target in self._waiting):
+        if plug_name(plug) == declared or not (plug.gather or plug.target in self._wait_all):
             return plug
         return structs.replace(
             plug, name=self._find(plug, rf"{re.escape(declared)}-[^.]+\.[^.]+") or plug.name
@@ -65,15 +65,15 @@ class KeptNames:
         in `vat-2-`.
         """
         groups = [
-            (user, group, self._kept_names(user, group))
-            for user, copied in plugs.items()
+            (placeholder, group, self._kept_names(placeholder, group))
+            for placeholder, copied in plugs.items()
             for group in self._groups(copied)
         ]
         taken = {name for _, _, names in groups for name in names}
-        named: dict[str, list[PlugSpec]] = {user: [] for user in plugs}
-        for user, group, kept in groups:
-            names = zip(group, kept or _free(user, group, taken), strict=True)
-            named[user] += [structs.replace(plug, name=name) for plug, name in names]
+        named: dict[str, list[PlugSpec]] = {placeholder: [] for placeholder in plugs}
+        for placeholder, group, kept in groups:
+            names = zip(group, kept or _unused_names(placeholder, group, taken), strict=True)
+            named[placeholder] += [structs.replace(plug, name=name) for plug, name in names]
         return named
 
     def _groups(self, plugs: Sequence[PlugSpec]) -> list[list[PlugSpec]]:
@@ -83,27 +83,29 @@ class KeptNames:
         """
         groups = defaultdict[str | int, list[PlugSpec]](list)
         for index, plug in enumerate(plugs):
-            groups[plug.target if plug.target in self._waiting else index].append(plug)
+            groups[plug.target if plug.target in self._wait_all else index].append(plug)
         return list(groups.values())
 
-    def _kept_names(self, user: str, group: Sequence[PlugSpec]) -> list[str]:
+    def _kept_names(self, placeholder: str, group: Sequence[PlugSpec]) -> list[str]:
         """Return the names that a group of plugs keeps; none if it gets the derived ones."""
         first = group[0]
-        if first.target in self._waiting:
-            prefix = self._prefix(user, group)
-            return _prefix_names(prefix, user, group) if prefix else []
+        if first.target in self._wait_all:
+            prefix = self._prefix(placeholder, group)
+            return _prefix_names(prefix, placeholder, group) if prefix else []
         rest = re.escape(first.name.partition(".")[2])
         name = self._find(first, rf".+\.{rest}") if first.gather else ""
         return [name] if name else []
 
-    def _prefix(self, user: str, group: Sequence[PlugSpec]) -> str:
-        """Return the name that `user` had when these plugs were made; empty if all are new."""
+    def _prefix(self, placeholder: str, group: Sequence[PlugSpec]) -> str:
+        """Return the placeholder's name when these plugs were made; empty if all are new."""
         counts = Counter[str]()
         for plug in group:
-            pattern = rf"([^.]+){re.escape(plug.name.removeprefix(user))}"
+            pattern = rf"([^.]+){re.escape(plug.name.removeprefix(placeholder))}"
             matches = (re.fullmatch(pattern, name) for name in self._names[_ends(plug)])
             counts.update(match[1] for match in matches if match)
-        return max(counts, key=lambda name: (counts[name], name == user, -len(name)), default="")
+        return max(
+            counts, key=lambda name: (counts[name], name == placeholder, -len(name)), default=""
+        )
 
     def _find(self, plug: PlugSpec, pattern: str) -> str:
         """Return the matching name of a present plug with the same ends; each name only once."""
@@ -119,13 +121,13 @@ def _ends(plug: PlugSpec) -> _Ends:
     return plug.source, plug.target, plug.kind, plug.route, plug.argument, plug.gather
 
 
-def _prefix_names(prefix: str, user: str, group: Sequence[PlugSpec]) -> list[str]:
-    return [prefix + plug.name.removeprefix(user) for plug in group]
+def _prefix_names(prefix: str, placeholder: str, group: Sequence[PlugSpec]) -> list[str]:
+    return [prefix + plug.name.removeprefix(placeholder) for plug in group]
 
 
-def _free(user: str, group: Sequence[PlugSpec], taken: set[str]) -> list[str]:
+def _unused_names(placeholder: str, group: Sequence[PlugSpec], taken: set[str]) -> list[str]:
     """Return the derived names of plugs, with a number if one of them is taken."""
-    prefixes = (f"{user}-{number}" if number > 1 else user for number in count(1))
+    prefixes = (f"{placeholder}-{number}" if number > 1 else placeholder for number in count(1))
     return next(
-        filter(taken.isdisjoint, (_prefix_names(prefix, user, group) for prefix in prefixes))
+        filter(taken.isdisjoint, (_prefix_names(prefix, placeholder, group) for prefix in prefixes))
     )

@@ -1,11 +1,11 @@
 """Values that would leave a network over the plug of an entry that they did not pass. Pure.
 
-A network that is used as a processor has *entries*, the sockets to which none of its plugs leads,
-and *exits*, whose results none of them takes. See `embedding.py`.
+Values enter an embedded network by the sockets to which none of its plugs leads, and exit by the
+sockets whose results no plug takes (`OpenSockets` in `embedding.py`).
 
 Messages do not carry their entry: a plug from an entry is a plug from each exit behind it. So if
 the entries `a` and `b` both lead to the exit `c`, a plug from `a` also gets the values that entered
-at `b`. That is a *crossing*.
+at `b`. A `Crossing` reports this.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@
 `schema`. Short mappings and lists are written in one line.
 
 `recipe_values` turns a spec into plain values, with a function `_…_value` for each kind of object,
-and PyYAML writes those. Some structs have a *short form*: `retry: 3` stands for `retry: {max: 3}`.
+and PyYAML writes those. Some structs have a short form: `retry: 3` stands for `retry: {max: 3}`.
 """
 
 from __future__ import annotations

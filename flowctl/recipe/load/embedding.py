@@ -1,16 +1,15 @@
-"""Networks that are used as processors: their open sockets, and the copies that do the work. Pure.
+"""Expands the processors that stand for other networks into copies of their processors. Pure.
 
-An open socket is an *entry* if no plug of its network leads into it, and an *exit* if no plug takes
-its results. Suppose that the network `tax` is `rate.find -> sum.add`, and a recipe has
-`vat: {network: tax}`:
+Suppose that the network `tax` is `rate.find -> sum.add`, and a recipe has `vat: {network: tax}`:
 
-- `vat` is the *user* of `tax`. It runs nothing itself.
-- Its *copies* `vat-rate` and `vat-sum` are added to the network of the recipe. Together they are a
-  `Part`.
-- The *declared* plug `vat.find -> mail.send` becomes the *carrier* `vat-sum.add -> mail.send`.
-  There is one carrier for each exit behind the entry.
+- `vat` is the placeholder of `tax`, and runs nothing itself.
+- The copies `vat-rate` and `vat-sum` are added to the network of the recipe (`EmbeddedNetwork`).
+- Values enter `tax` by `rate.find`, to which no plug leads, and exit by `sum.add`, whose results no
+  plug takes (`OpenSockets`).
+- The declared plug `vat.find -> mail.send` is expanded to `vat-sum.add -> mail.send`: one plug for
+  each exit behind the entry (`expand_plug`).
 
-`crossings.py` explains *crossings*. `flowctl/model/networks/embedding.py` removes the copies again.
+`flowctl/model/networks/embedding.py` removes the copies again.
 """
 
 from __future__ import annotations
@@ -55,7 +54,7 @@ from flowctl.recipe.syntax.expression import read, write
 Networks = Callable[[str], NetworkSpec | None]
 """Returns a network with its copies of others, or None if there is none of this name."""
 
-_DECIDED = (PlugKind.RESULT, PlugKind.REJECT)
+_KINDS_AFTER_DECISION = (PlugKind.RESULT, PlugKind.REJECT)
 """The kinds of plugs that a value takes only after an approval has decided."""
 
 
@@ -94,11 +93,11 @@ class OpenSockets:
         }
         self._starts = starts
 
-    def find_sockets(self, name: str, others: Mapping[str, str]) -> list[str]:
-        """Return the open sockets that a name may mean; `others` are names that the user chose."""
+    def find_sockets(self, name: str, aliases: Mapping[str, str]) -> list[str]:
+        """Return the open sockets that a name may mean; `aliases` are names that the user chose."""
         known = dict.fromkeys((*self.entries, *self.exits))
-        if name in others:
-            return [others[name]] if others[name] in known else []
+        if name in aliases:
+            return [aliases[name]] if aliases[name] in known else []
         return [socket for socket in known if short_name_of(socket) == name]
 
     def names(self) -> list[str]:
@@ -115,7 +114,7 @@ class OpenSockets:
         """
         passed = {socket}
         if socket in self.entries:
-            passed = self._ways.after(passed, requests=kind not in _DECIDED)
+            passed = self._ways.after(passed, requests=kind not in _KINDS_AFTER_DECISION)
         if kind is PlugKind.RESULT:
             return [name for name in self.exits if name in passed]
         handled = {plug.source for plug in self._plugs if plug.kind is kind} | self._starts
@@ -126,19 +125,19 @@ class OpenSockets:
             if kind is PlugKind.ERROR or self._types[processor_of(SocketName(name))] in senders
         )
 
-    def strangers(
-        self, entry: str, kind: PlugKind, others: Collection[str], shared: Collection[str]
+    def foreign_origins(
+        self, entry: str, kind: PlugKind, used_entries: Collection[str], shared: Collection[str]
     ) -> Iterator[tuple[str, str]]:
         """Yield each exit of an entry with each origin whose values reach it but not the entry.
 
-        The origins are the entries `others`, and the sockets that receive requests. Values of the
-        entries `shared` are expected, too. A value that a join combines with one of the entry has
-        passed it.
+        The origins are `used_entries`, and the sockets that receive requests. Values of the entries
+        `shared` are expected, too. A value that a join combines with one of the entry has passed
+        it.
         """
         exits = self.exit_sockets(entry, kind)
         unexpected = set[str](self.entries) - {entry, *shared}
-        origins = unexpected.intersection(others)
-        if kind in _DECIDED:
+        origins = unexpected.intersection(used_entries)
+        if kind in _KINDS_AFTER_DECISION:
             origins |= self._ways.requested(self._ways.after([entry, *shared]))
         running = self._ways.running(unexpected | origins | self._data)
         for origin in sorted(origins):
@@ -146,11 +145,11 @@ class OpenSockets:
             yield from ((name, origin) for name in exits if name in reached)
 
 
-class Part:
+class EmbeddedNetwork:
     """The copy of a network that a processor stands for."""
 
-    def __init__(self, user: ProcessorSpec, network: NetworkSpec) -> None:
-        self.user = user
+    def __init__(self, placeholder: ProcessorSpec, network: NetworkSpec) -> None:
+        self.placeholder = placeholder
         self._network = network.name
         self._processors = [
             with_own_steps(processor, network.name)
@@ -176,13 +175,13 @@ class Part:
                 copy,
                 sockets=tuple(map(self._copied_socket, spec.sockets)),
                 concurrency=_concurrency(spec, present.get(copy.name)),
-                enabled=spec.enabled and self.user.enabled,
-                group=self.user.name,
+                enabled=spec.enabled and self.placeholder.enabled,
+                group=self.placeholder.name,
                 library="",
                 original=Original(
                     network=self._network,
                     name=spec.name,
-                    user=self.user.name,
+                    user=self.placeholder.name,
                     concurrency=spec.concurrency,
                 ),
             )
@@ -194,14 +193,14 @@ class Part:
 
     def plugs(self) -> Iterator[PlugSpec]:
         """Yield the copies of the plugs within the network."""
-        waiting = wait_all_sockets(self._processors)
+        wait_all = wait_all_sockets(self._processors)
         for plug in self._plugs:
             yield structs.replace(
                 plug,
                 source=self._copied_name(plug.source),
                 target=self._copied_name(plug.target),
                 gather=plug.gather and self._copied_name(plug.gather),
-                name=self._plug_name(plug, is_argument=plug.target in waiting),
+                name=self._plug_name(plug, is_argument=plug.target in wait_all),
             )
 
     def _plug_name(self, plug: PlugSpec, *, is_argument: bool) -> str:
@@ -228,15 +227,15 @@ class Part:
         It is the name in the recipe, or that of the socket. If others have the same one, it begins
         with the processor.
         """
-        names = {socket: alias for alias, socket in self.user.open_sockets.items()}
+        names = {socket: alias for alias, socket in self.placeholder.open_sockets.items()}
         for socket in (*self._open.entries, *self._open.exits):
             alias = short_name_of(socket)
-            is_clear = self._open.find_sockets(alias, self.user.open_sockets) == [socket]
+            is_clear = self._open.find_sockets(alias, self.placeholder.open_sockets) == [socket]
             names.setdefault(socket, alias if is_clear else socket.replace(".", "-"))
         chosen = {alias: socket for socket, alias in names.items()}
-        self.user = structs.replace(self.user, open_sockets=chosen)
+        self.placeholder = structs.replace(self.placeholder, open_sockets=chosen)
         return {
-            socket_name(self.user.name, alias): self._copied_name(socket)
+            socket_name(self.placeholder.name, alias): self._copied_name(socket)
             for alias, socket in chosen.items()
         }
 
@@ -247,12 +246,12 @@ class Part:
 
     def _copied_name(self, name: str) -> str:
         """Return the name that a processor, socket or plug has in the copy."""
-        return f"{self.user.name}-{name}"
+        return f"{self.placeholder.name}-{name}"
 
     def find(self, end: str, path: str, notes: Notes) -> str:
         """Return the open socket that a plug's end means; report if there is not exactly one."""
         name = short_name_of(reference_to(end))
-        candidates = self._open.find_sockets(name, self.user.open_sockets)
+        candidates = self._open.find_sockets(name, self.placeholder.open_sockets)
         if len(candidates) == 1:
             return candidates[0]
         if candidates:
@@ -260,9 +259,10 @@ class Part:
                 f'network {self._network} has several open sockets "{name}": '
                 f"{', '.join(candidates)}"
             )
-            remedy = f"choose one: {self.user.name}: {{open_sockets: {{{name}: {candidates[0]}}}}}"
+            choice = f"{{open_sockets: {{{name}: {candidates[0]}}}}}"
+            remedy = f"choose one: {self.placeholder.name}: {choice}"
         else:
-            target = self.user.open_sockets.get(name, name)
+            target = self.placeholder.open_sockets.get(name, name)
             message = f'network {self._network} has no open socket "{target}"'
             remedy = notes.hint(name, self._open.names())
         notes.add(path, message, remedy)
@@ -291,8 +291,8 @@ class Part:
     def entry(self, end: str) -> str:
         """Return the entry that a plug's end means, as named in its network; else empty."""
         name = short_name_of(reference_to(end))
-        candidates = self._open.find_sockets(name, self.user.open_sockets)
-        is_entry = processor_of(reference_to(end)) == self.user.name and len(candidates) == 1
+        candidates = self._open.find_sockets(name, self.placeholder.open_sockets)
+        is_entry = processor_of(reference_to(end)) == self.placeholder.name and len(candidates) == 1
         return candidates[0] if is_entry and candidates[0] in self._open.entries else ""
 
     def used_entries(self, plugs: Sequence[PlugSpec], outside: Collection[str]) -> set[str]:
@@ -305,17 +305,17 @@ class Part:
         }
 
     def crossings(
-        self, plugs: Sequence[PlugSpec], used: Collection[str], waiting: Collection[str]
+        self, plugs: Sequence[PlugSpec], used: Collection[str], wait_all: Collection[str]
     ) -> Iterator[Crossing]:
         """Yield the plugs from entries that would receive other values.
 
-        `waiting` are the sockets with `wait: all`.
+        `wait_all` are the sockets with `wait: all`.
         """
         leaving = [(plug, entry) for plug in plugs if (entry := self.entry(plug.source))]
         for plug, entry in leaving:
             equal = [name for other, name in leaving if effect(other) == effect(plug)]
-            shared = () if plug.target in waiting else equal
-            for socket, origin in self._open.strangers(entry, plug.kind, used, shared):
+            shared = () if plug.target in wait_all else equal
+            for socket, origin in self._open.foreign_origins(entry, plug.kind, used, shared):
                 is_request = origin not in self._open.entries
                 yield Crossing(plug, self._network, socket, origin, is_request)
 
@@ -349,62 +349,75 @@ def expand_networks(
     `plug_paths` are the paths of its plugs, and `present` is the network in the database, with its
     copies.
     """
-    parts = parts_of(spec, networks, notes)
+    by_placeholder = embedded_networks(spec, networks, notes)
     if notes.problems:
         return spec
     known = {processor.name: processor for processor in present.processors} if present else {}
-    copies = [copy for part in parts.values() for copy in part.processors(known)]
+    copies = [copy for embedded in by_placeholder.values() for copy in embedded.processors(known)]
     kept = KeptNames(
         present.plugs if present else (), wait_all_sockets((*spec.processors, *copies))
     )
-    outer = defaultdict[str, list[PlugSpec]](list)
-    placed: list[tuple[str, PlugSpec]] = []
+    declared_plugs = defaultdict[str, list[PlugSpec]](list)
+    plugs_with_paths: list[tuple[str, PlugSpec]] = []
     paths = plug_paths or [f"plugs[{index}]" for index in range(len(spec.plugs))]
-    repeated = _repeated_carriers(spec.plugs, parts, wait_all_sockets(spec.processors))
+    repeated = _duplicate_plug_names(spec.plugs, by_placeholder, wait_all_sockets(spec.processors))
     for path, plug in zip(paths, spec.plugs, strict=True):
-        ends = [
+        placeholders = [
             processor_of(end)
             for end in (plug.source, plug.target, plug.gather)
-            if processor_of(end) in parts
+            if processor_of(end) in by_placeholder
         ]
-        if ends:
-            outer[ends[0]].append(plug)
-        plug_carriers = carriers(path, plug, parts, notes)
-        plug_carriers = [carrier for carrier in plug_carriers if plug_name(carrier) not in repeated]
-        placed += [(path, kept.carrier(carrier, plug_name(plug))) for carrier in plug_carriers]
+        if placeholders:
+            declared_plugs[placeholders[0]].append(plug)
+        expanded_plugs = expand_plug(path, plug, by_placeholder, notes)
+        expanded_plugs = [
+            expanded_plug
+            for expanded_plug in expanded_plugs
+            if plug_name(expanded_plug) not in repeated
+        ]
+        plugs_with_paths += [
+            (path, kept.expanded_plug(expanded_plug, plug_name(plug)))
+            for expanded_plug in expanded_plugs
+        ]
     _check_names(spec, copies, notes)
     if notes.problems:
         return spec
-    for name, plugs in kept.copies({name: [*part.plugs()] for name, part in parts.items()}).items():
-        placed += [(f"processors.{name}.network", plug) for plug in plugs]
+    for name, plugs in kept.copies(
+        {name: [*embedded.plugs()] for name, embedded in by_placeholder.items()}
+    ).items():
+        plugs_with_paths += [(f"processors.{name}.network", plug) for plug in plugs]
     declared = [
-        structs.replace(processor, wiring=tuple(sorted(outer[processor.name], key=plug_name)))
+        structs.replace(
+            processor, wiring=tuple(sorted(declared_plugs[processor.name], key=plug_name))
+        )
         for processor in spec.processors
     ]
     expanded = structs.replace(
-        spec, processors=(*declared, *copies), plugs=tuple(plug for _, plug in placed)
+        spec, processors=(*declared, *copies), plugs=tuple(plug for _, plug in plugs_with_paths)
     )
-    check(expanded, notes, plug_paths=[path for path, _ in placed])
+    check(expanded, notes, plug_paths=[path for path, _ in plugs_with_paths])
     return in_order(expanded)
 
 
-def _repeated_carriers(
-    plugs: Sequence[PlugSpec], parts: Mapping[str, Part], waiting: Collection[str]
+def _duplicate_plug_names(
+    plugs: Sequence[PlugSpec],
+    by_placeholder: Mapping[str, EmbeddedNetwork],
+    wait_all: Collection[str],
 ) -> set[str]:
-    """Return the names of the carriers that would deliver a value twice.
+    """Return the names of the expanded plugs that would deliver a value twice.
 
     That happens if equal plugs from several entries share an exit.
     """
     names = defaultdict[tuple[str, bytes], list[str]](list)
     for plug in plugs:
-        part = parts.get(processor_of(plug.source))
-        if part and part.entry(plug.source) and plug.target not in waiting:
+        embedded = by_placeholder.get(processor_of(plug.source))
+        if embedded and embedded.entry(plug.source) and plug.target not in wait_all:
             twins = [other for other in plugs if other.source == plug.source]
             # Plugs from one entry that differ only in their names are meant to deliver twice.
             number = [other for other in twins if effect(other) == effect(plug)].index(plug)
-            for carrier in carriers("", plug, parts, Notes()):
-                key = carrier.source, json.encode([effect(carrier), number])
-                names[key].append(plug_name(carrier))
+            for expanded_plug in expand_plug("", plug, by_placeholder, Notes()):
+                key = expanded_plug.source, json.encode([effect(expanded_plug), number])
+                names[key].append(plug_name(expanded_plug))
     return {name for equal in names.values() for name in sorted(equal)[1:]}
 
 
@@ -415,11 +428,11 @@ def find_crossings(
 
     `outside` are its entries that a network around it uses.
     """
-    waiting = wait_all_sockets(spec.processors)
-    for name, part in parts_of(spec, networks, Notes()).items():
-        used = part.used_entries(spec.plugs, outside)
-        yield from ((name, crossing) for crossing in part.crossings(spec.plugs, used, waiting))
-        if inner := networks(part.user.network):
+    wait_all = wait_all_sockets(spec.processors)
+    for name, embedded in embedded_networks(spec, networks, Notes()).items():
+        used = embedded.used_entries(spec.plugs, outside)
+        yield from ((name, crossing) for crossing in embedded.crossings(spec.plugs, used, wait_all))
+        if inner := networks(embedded.placeholder.network):
             deeper = find_crossings(declared_spec(inner), networks, used)
             yield from ((name, crossing) for _, crossing in deeper)
 
@@ -429,8 +442,8 @@ def check_crossings(
 ) -> None:
     """Report the plugs from entries that would receive values that did not pass their entry."""
     paths = plug_paths or [f"plugs[{index}]" for index in range(len(spec.plugs))]
-    for user, crossing in find_crossings(spec, networks):
-        path = f"processors.{user}.network"
+    for placeholder, crossing in find_crossings(spec, networks):
+        path = f"processors.{placeholder}.network"
         if crossing.plug in spec.plugs:
             path = f"{paths[spec.plugs.index(crossing.plug)]}.from"
         if not notes.has(path):
@@ -440,63 +453,71 @@ def check_crossings(
 def new_crossings(spec: NetworkSpec, networks: Networks, present: NetworkSpec) -> list[Crossing]:
     """Return the crossings of a declared network that `present`, with its copies, does not have."""
 
-    def copied(user: str, crossing: Crossing) -> tuple[str, str, str]:
-        return crossing.plug.kind, f"{user}-{crossing.origin}", f"{user}-{crossing.exit}"
+    def copied(placeholder: str, crossing: Crossing) -> tuple[str, str, str]:
+        return (
+            crossing.plug.kind,
+            f"{placeholder}-{crossing.origin}",
+            f"{placeholder}-{crossing.exit}",
+        )
 
     if not (crossings := list(find_crossings(spec, networks))):
         return []
     # `networks` may have changed since, so the ways must be in the present copies, too.
     ways = Ways(present.processors, present.plugs)
     present_crossings = find_crossings(declared_spec(present), networks)
-    before = [copied(user, crossing) for user, crossing in present_crossings]
+    before = [copied(placeholder, crossing) for placeholder, crossing in present_crossings]
     known = Counter(key for key in before if key[2] in ways.after([key[1]]))
-    new = Counter(copied(user, crossing) for user, crossing in crossings) - known
-    return [crossing for user, crossing in crossings if copied(user, crossing) in new]
+    new = Counter(copied(placeholder, crossing) for placeholder, crossing in crossings) - known
+    return [crossing for placeholder, crossing in crossings if copied(placeholder, crossing) in new]
 
 
-def parts_of(spec: NetworkSpec, networks: Networks, notes: Notes) -> dict[str, Part]:
+def embedded_networks(
+    spec: NetworkSpec, networks: Networks, notes: Notes
+) -> dict[str, EmbeddedNetwork]:
     """Return the copy of each network that a network uses."""
-    parts = {}
-    for user in spec.processors:
-        path = f"processors.{user.name}.network"
-        if not user.network:
+    by_placeholder = {}
+    for placeholder in spec.processors:
+        path = f"processors.{placeholder.name}.network"
+        if not placeholder.network:
             continue
-        if loop := _loop(spec.name, user.network, networks):
+        if loop := _loop(spec.name, placeholder.network, networks):
             notes.add(path, f"network {spec.name} would contain itself: {' -> '.join(loop)}")
-        elif network := networks(user.network):
-            parts[user.name] = Part(user, network)
+        elif network := networks(placeholder.network):
+            by_placeholder[placeholder.name] = EmbeddedNetwork(placeholder, network)
         else:
-            message = f'there is no network "{user.network}"'
-            notes.add(path, message, f"apply network {user.network} first")
-    return parts
+            message = f'there is no network "{placeholder.network}"'
+            notes.add(path, message, f"apply network {placeholder.network} first")
+    return by_placeholder
 
 
 def _loop(network: str, used: str, networks: Networks) -> list[str]:
     """Return the chain of used networks that leads back to `network`; empty if there is none."""
-    ways = {used: [network, used]}
-    waiting = [used]
-    while waiting:
-        name = waiting.pop()
+    chains = {used: [network, used]}
+    unvisited = [used]
+    while unvisited:
+        name = unvisited.pop()
         if name == network:
-            return ways[name]
+            return chains[name]
         spec = networks(name)
         inner = {processor.network for processor in spec.processors} if spec else set[str]()
-        for further in sorted(inner - {""} - ways.keys()):
-            ways[further] = [*ways[name], further]
-            waiting.append(further)
+        for further in sorted(inner - {""} - chains.keys()):
+            chains[further] = [*chains[name], further]
+            unvisited.append(further)
     return []
 
 
-def carriers(path: str, plug: PlugSpec, parts: Mapping[str, Part], notes: Notes) -> list[PlugSpec]:
-    """Return the plugs that carry out a declared one: one for each exit that results leave by."""
-    begin, end, start = (
-        parts.get(processor_of(name)) for name in (plug.source, plug.target, plug.gather)
+def expand_plug(
+    path: str, plug: PlugSpec, by_placeholder: Mapping[str, EmbeddedNetwork], notes: Notes
+) -> list[PlugSpec]:
+    """Return the plugs that replace a declared plug: one for each exit that results leave by."""
+    of_source, of_target, of_gather = (
+        by_placeholder.get(processor_of(name)) for name in (plug.source, plug.target, plug.gather)
     )
-    if not (begin or end or start):
+    if not (of_source or of_target or of_gather):
         return [plug]
-    sources = begin.sources(plug, f"{path}.from", notes) if begin else [plug.source]
-    target = end.target(plug.target, f"{path}.to", notes) if end else plug.target
-    gather = start.target(plug.gather, f"{path}.gather", notes) if start else plug.gather
+    sources = of_source.sources(plug, f"{path}.from", notes) if of_source else [plug.source]
+    target = of_target.target(plug.target, f"{path}.to", notes) if of_target else plug.target
+    gather = of_gather.target(plug.gather, f"{path}.gather", notes) if of_gather else plug.gather
     name = plug_name(plug)
     return [
         structs.replace(
@@ -517,9 +538,9 @@ def _check_names(spec: NetworkSpec, copies: Sequence[ProcessorSpec], notes: Note
     for copy in copies:
         if names[copy.name] > 1 and copy.original:
             original = address_of(copy.original.network, copy.original.name)
-            user = copy.original.user
+            placeholder = copy.original.user
             message = f"the copy of {original} needs the name {copy.name}, which is in use"
-            notes.add(f"processors.{user}", message, f"rename processor {user}")
+            notes.add(f"processors.{placeholder}", message, f"rename processor {placeholder}")
 
 
 def with_copies(declared: Networks) -> Networks:
@@ -544,7 +565,7 @@ def entry(spec: NetworkSpec, name: str) -> tuple[str, tuple[str, ...]] | None:
     Raises:
         NotFound: that network has no entry of this name, or several.
     """
-    user = next(
+    placeholder = next(
         (
             processor
             for processor in spec.processors
@@ -552,16 +573,20 @@ def entry(spec: NetworkSpec, name: str) -> tuple[str, tuple[str, ...]] | None:
         ),
         None,
     )
-    if user is None or not user.network:
+    if placeholder is None or not placeholder.network:
         return None
-    sockets = _copied_sockets(spec, user.name)
+    sockets = _copied_sockets(spec, placeholder.name)
     short_name = short_name_of(SocketName(name))
-    others = {alias: f"{user.name}-{socket}" for alias, socket in user.open_sockets.items()}
-    candidates = sockets.find_sockets(short_name, others) if short_name else sockets.entries
+    aliases = {
+        alias: f"{placeholder.name}-{socket}" for alias, socket in placeholder.open_sockets.items()
+    }
+    candidates = sockets.find_sockets(short_name, aliases) if short_name else sockets.entries
     candidates = [socket for socket in candidates if socket in sockets.entries]
     if len(candidates) != 1:
-        known = ", ".join(socket_name(user.name, alias) for alias in sockets.names())
-        raise NotFound("socket", name, remedy=f"open sockets of network {user.network}: {known}")
+        known = ", ".join(socket_name(placeholder.name, alias) for alias in sockets.names())
+        raise NotFound(
+            "socket", name, remedy=f"open sockets of network {placeholder.network}: {known}"
+        )
     return candidates[0], tuple(sockets.exit_sockets(candidates[0]))
 
 
@@ -579,12 +604,12 @@ def exits(spec: NetworkSpec, socket: SocketReference) -> tuple[str, ...] | None:
     return tuple(sockets.exit_sockets(socket)) if socket in sockets.entries else None
 
 
-def _copied_sockets(spec: NetworkSpec, user: str) -> OpenSockets:
-    """Return the open sockets of the copies that work for the processor `user`."""
+def _copied_sockets(spec: NetworkSpec, placeholder: str) -> OpenSockets:
+    """Return the open sockets of the copies that work for the processor `placeholder`."""
     copies = [
         processor
         for processor in spec.processors
-        if processor.original and processor.original.user == user
+        if processor.original and processor.original.user == placeholder
     ]
     inside = {copy.name for copy in copies}
     plugs = [

@@ -3,7 +3,7 @@
 Each node keeps its position, so problems name the file that a value came from. The grammar tells
 what a value is: a short form, a JSON value that is replaced as a whole, or a relative path.
 
-A *path* is a tuple of keys here, since names of variables and labels may contain dots.
+The argument `path` is a tuple of keys, since names of variables and labels may contain dots.
 """
 
 from __future__ import annotations
@@ -276,15 +276,15 @@ def _shape(kind: Kind, entries: Sequence[KeyValue]) -> Kind:
 
 def _key_name(kind: Kind, key: str) -> str:
     """Return the current name of a key."""
-    found = kind.find(key) if isinstance(kind, RecordKind) else None
-    return found.name if found else key
+    declared_key = kind.find(key) if isinstance(kind, RecordKind) else None
+    return declared_key.name if declared_key else key
 
 
 def _value_kind(kind: Kind, key: str) -> Kind:
     if isinstance(kind, MapOf):
         return kind.value
-    found = kind.find(key) if isinstance(kind, RecordKind) else None
-    return found.kind if found else Anything()
+    declared_key = kind.find(key) if isinstance(kind, RecordKind) else None
+    return declared_key.kind if declared_key else Anything()
 
 
 def _item_kind(kind: Kind) -> Kind:

@@ -1,6 +1,6 @@
 """The key `pages` of a recipe. Pure.
 
-A *page* is a named list of charts in the monitor of the cockpit, and a `Pin` is one of its charts.
+The key has named lists of charts (`Pin`) for the monitor of the cockpit.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Checks of `limit`, `fair` and `debounce`.
 
-These keys can divide the calls of a socket into *partitions*, by a field of their input.
+These keys can divide the calls of a socket into partitions, by a field of their input.
 """
 
 from __future__ import annotations

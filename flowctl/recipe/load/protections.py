@@ -1,7 +1,7 @@
 """Lets `at_most_once` and `hide_input` of an application's task hold in every queue.
 
 A sender may choose any queue, where the socket for other tasks would receive the call. So a task
-with such a *protection* gets a socket in each queue, and the other tasks stay as they are.
+with one of these options gets a socket in each queue, and the other tasks stay as they are.
 """
 
 from __future__ import annotations

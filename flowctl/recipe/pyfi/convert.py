@@ -1,7 +1,6 @@
-"""The conversion of a whole description, with the plugs between its processors.
+"""The conversion of a whole PYFI file, with the plugs between its processors.
 
-A *description* is the YAML file of a network for PYFI, the predecessor of flowctl. `Section.close`
-reports the keys that were not read, so some keys are read only to accept them.
+`Section.close` reports the keys that were not read, so some keys are read only to accept them.
 """
 
 from __future__ import annotations

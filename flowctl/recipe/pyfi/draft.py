@@ -1,7 +1,6 @@
-"""A recipe while it is converted, and the names and queues in it.
+"""A recipe while it is converted from a PYFI file, and the names and queues in it.
 
-A *description* is the YAML file of a network for PYFI, the predecessor of flowctl. The tables for
-`Section.close` have the keys without an equivalent, each with a hint for the user.
+The tables for `Section.close` have the keys without an equivalent, each with a hint for the user.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
-"""Nodes, agents and deployments of a description: where processors run.
+"""Nodes, agents and deployments of a PYFI file: where processors run.
 
-A *description* is the YAML file of a network for PYFI, the predecessor of flowctl. It nests
-processors in agents, and agents in *nodes*, which are hosts. The tables for `Section.close` have
-the keys without an equivalent, each with a hint for the user.
+PYFI nests processors in agents, and agents in nodes, which are hosts. The tables for
+`Section.close` have the keys without an equivalent, each with a hint for the user.
 """
 
 from __future__ import annotations

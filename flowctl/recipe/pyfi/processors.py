@@ -1,7 +1,6 @@
-"""Processors and sockets of a description, as values of a recipe.
+"""Processors and sockets of a PYFI file, as values of a recipe.
 
-A *description* is the YAML file of a network for PYFI, the predecessor of flowctl. The tables for
-`Section.close` have the keys without an equivalent, each with a hint for the user.
+The tables for `Section.close` have the keys without an equivalent, each with a hint for the user.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Values of a PYFI network description. What is not read is reported as having no equivalent.
-
-A *description* is the YAML file of a network for PYFI, the predecessor of flowctl.
-"""
+"""Values of a PYFI file. What is not read is reported as having no equivalent."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Problems of a recipe, with their positions in the text.
 
-A *path* names a value of the recipe, such as `processors.price.retry` or `plugs[2].to`. The reader
+`path` names a value of the recipe, such as `processors.price.retry` or `plugs[2].to`. The reader
 marks the position of each path. Later checks give only a path, and their problem gets the position
 of that path, or of the nearest one above it that the text has.
 """

@@ -1,6 +1,6 @@
 """Explanations of YAML errors that name their cause.
 
-A frequent cause in pasted text is a *blank*: a character of `BLANK`, such as a no-break space.
+A frequent cause in pasted text is a character of `BLANK`, such as a no-break space.
 """
 
 from __future__ import annotations

@@ -17,7 +17,7 @@ from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.networks.flow import Processor, Socket
 from flowctl.output.render.basics.lines import Line, line
 from flowctl.output.render.basics.tones import Tone
-from flowctl.output.render.calls.call_tables import cancelled_call
+from flowctl.output.render.calls.cancellations import cancelled_call
 from flowctl.recipe.changes.change_text import summary
 from flowctl.services import deletions, operations
 from flowctl.services.calls import handled_failures

@@ -40,7 +40,7 @@ from flowctl.output.render.basics.table import Table
 from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.calls import run_lists
 from flowctl.output.render.calls.approvals import summarize
-from flowctl.output.render.calls.call_tables import describe_cancellation
+from flowctl.output.render.calls.cancellations import describe_cancellation
 from flowctl.recipe.syntax.times import moment
 from flowctl.services.calls import handled_failures, remedies, replays
 from flowctl.services.control import Control

@@ -10,7 +10,7 @@ from msgspec import structs
 from flowctl import LocalFlow, parallel
 from flowctl.errors import Refused
 from flowctl.model.calls.runs import RunStatus
-from flowctl.output.render.calls.call_tables import describe_cancellation
+from flowctl.output.render.calls.cancellations import describe_cancellation
 from flowctl.services.calls import cancellations, replays, run_states
 from flowctl.services.cluster import locks
 from flowctl.services.queues import queues

@@ -16,11 +16,8 @@ from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.states import CallStatus
 from flowctl.output.render.basics.table import builtin
 from flowctl.output.render.calls.call_tables import calls as calls_table
-from flowctl.output.render.calls.call_tables import (
-    cancelled_call,
-    describe_cancellation,
-    failure_text,
-)
+from flowctl.output.render.calls.call_tables import failure_text
+from flowctl.output.render.calls.cancellations import cancelled_call, describe_cancellation
 from flowctl.services.calls import calls, cancellations, replays, run_states, unhandled_failures
 from flowctl.services.queues import queues
 from flowctl.services.runs import found_runs, run_cancellations

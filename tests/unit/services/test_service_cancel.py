@@ -17,7 +17,7 @@ from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.networks.flow import Track
 from flowctl.model.states import CallStatus
-from flowctl.output.render.calls.call_tables import cancelled_call, describe_cancellation
+from flowctl.output.render.calls.cancellations import cancelled_call, describe_cancellation
 from flowctl.services.calls import (
     calls,
     cancellations,

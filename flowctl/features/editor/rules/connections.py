@@ -1,8 +1,7 @@
 """The plugs that can be added from a socket, by the same rules as recipes. Pure.
 
-A plug to a network that is used as a processor is replaced by *carriers* (here also *wires*); any
-other plug is its own carrier. `plug_ends.py` explains them. Cycles and gathers are found on the
-carriers, since only these have messages.
+A plug to a processor that stands for a network is expanded to plugs at the copied processors.
+Cycles and gathers are found on the expanded plugs, since only these have messages.
 """
 
 from __future__ import annotations
@@ -55,16 +54,18 @@ def possible_plugs(
     present = {_identity(plug) for plug in spec.plugs}
     targets = [target for target in _targets(ends, read) if target.name != source]
     required = {target.name: target.required for target in targets}
-    carriers = {
-        from_completion(spec.processors, plug): wires
+    expansions = {
+        from_completion(spec.processors, plug): expanded
         for plug in _candidates(ends.sockets[SocketName(source)], source, targets)
-        if (wires := ends.carriers(plug))
+        if (expanded := ends.expanded_plugs(plug))
     }
-    starts = {source, *(wire.source for wires in carriers.values() for wire in wires)}
+    starts = {source, *(plug.source for expanded in expansions.values() for plug in expanded)}
     upstream = {socket for start in starts for socket in _upstream(start, ends.plugs)}
     plugs = [
-        structs.replace(plug, allow_cycle=any(wire.target in upstream for wire in wires))
-        for plug, wires in carriers.items()
+        structs.replace(
+            plug, allow_cycle=any(expanded_plug.target in upstream for expanded_plug in expanded)
+        )
+        for plug, expanded in expansions.items()
         if _identity(plug) not in present
     ]
     generators = [
@@ -87,19 +88,24 @@ def _most_usual_first(
 ) -> list[PlugSpec]:
     """Sort as `possible_plugs` describes; `required` has the arguments of each target, in order."""
     filled = {(plug.target, plug.argument) for plug in spec.plugs}
-    places = {target: place for place, target in enumerate(required)}
+    positions = {target: position for position, target in enumerate(required)}
 
     def rank(plug: PlugSpec) -> tuple[bool, bool, int, int]:
         needs = required[plug.target]
         is_missing = plug.argument in needs and (plug.target, plug.argument) not in filled
         is_usual = is_missing if needs else not plug.argument
         if is_usual:
-            order = 0
+            usualness_rank = 0
         elif plug.argument:
-            order = 1
+            usualness_rank = 1
         else:
-            order = 2
-        return plug.allow_cycle, plug.kind is not PlugKind.RESULT, order, places[plug.target]
+            usualness_rank = 2
+        return (
+            plug.allow_cycle,
+            plug.kind is not PlugKind.RESULT,
+            usualness_rank,
+            positions[plug.target],
+        )
 
     return sorted(plugs, key=rank)
 

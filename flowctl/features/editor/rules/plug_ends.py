@@ -1,11 +1,7 @@
 """The sockets that new plugs of a network can connect. Pure.
 
-They include those of the networks that it uses as processors. Such a network runs as *copies* of
-its processors. A plug that a user writes to one of its *open sockets* carries no messages itself:
-it is replaced by *carriers*, plugs that end at the sockets of those copies.
-
-The processor that stands for such a network is its *user*, and the copies for one user are a
-*part*.
+They include the sockets of embedded networks. With `vat: {network: tax}`, a plug at `vat` carries
+no messages itself: it is expanded to plugs at the copies of the processors of `tax`.
 """
 
 from __future__ import annotations
@@ -16,7 +12,7 @@ from msgspec import structs
 
 from flowctl.model.addresses import SocketName, processor_of, short_name_of, socket_name
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, SocketSpec
-from flowctl.recipe.load.embedding import Networks, carriers, parts_of
+from flowctl.recipe.load.embedding import Networks, embedded_networks, expand_plug
 from flowctl.recipe.load.nodes import check_ends
 from flowctl.recipe.syntax.diagnostics import Notes
 
@@ -32,10 +28,14 @@ class PlugEnds:
     """The sockets of a network, by the names that its plugs use."""
 
     def __init__(self, spec: NetworkSpec, networks: Networks = lambda _name: None) -> None:
-        self._parts = parts_of(spec, networks, Notes())
-        parts = self._parts.values()
-        names = {name: socket for part in parts for name, socket in part.name_sockets().items()}
-        copies = [copy for part in parts for copy in part.processors({})]
+        self._embedded = embedded_networks(spec, networks, Notes())
+        all_embedded = self._embedded.values()
+        names = {
+            name: socket
+            for embedded in all_embedded
+            for name, socket in embedded.name_sockets().items()
+        }
+        copies = [copy for embedded in all_embedded for copy in embedded.processors({})]
         self._processors = {processor.name: processor for processor in (*spec.processors, *copies)}
         all_ends = {
             socket_name(processor.name, socket.name): PlugEnd(processor, socket)
@@ -51,32 +51,34 @@ class PlugEnds:
             for name, socket in names.items()
             if socket in all_ends
         }
-        self.plugs = [wire for plug in spec.plugs for wire in self._carriers(plug, Notes())]
+        self.plugs = [
+            expanded_plug for plug in spec.plugs for expanded_plug in self._expand(plug, Notes())
+        ]
         """The plugs that carry the messages, also those within the networks that it uses."""
-        self.plugs += [plug for part in parts for plug in part.plugs()]
+        self.plugs += [plug for embedded in all_embedded for plug in embedded.plugs()]
 
     def of(self, name: str) -> list[str]:
         """Return the sockets of a processor, or the one with this name."""
         return [socket for socket in self.sockets if name in (processor_of(socket), socket)]
 
-    def entries(self, user: str) -> dict[str, str]:
+    def entries(self, placeholder: str) -> dict[str, str]:
         """Return the copied sockets by which values enter the network of a processor.
 
         The keys are their names for plugs.
         """
-        part = self._parts.get(user)
-        return part.entries() if part else {}
+        embedded = self._embedded.get(placeholder)
+        return embedded.entries() if embedded else {}
 
-    def _carriers(self, plug: PlugSpec, notes: Notes) -> list[PlugSpec]:
-        return carriers("plug", plug, self._parts, notes)
+    def _expand(self, plug: PlugSpec, notes: Notes) -> list[PlugSpec]:
+        return expand_plug("plug", plug, self._embedded, notes)
 
-    def carriers(self, plug: PlugSpec) -> list[PlugSpec]:
+    def expanded_plugs(self, plug: PlugSpec) -> list[PlugSpec]:
         """Return the plugs that would carry the messages of a new one; none if it is invalid."""
         notes = Notes()
-        wires = self._carriers(plug, notes)
-        for wire in wires:
-            check_ends("plug", wire, self._processors, notes)
-        return [] if notes.problems else wires
+        expanded = self._expand(plug, notes)
+        for expanded_plug in expanded:
+            check_ends("plug", expanded_plug, self._processors, notes)
+        return [] if notes.problems else expanded
 
     def with_names(self, spec: NetworkSpec, plug: PlugSpec) -> NetworkSpec:
         """Return the network with the names of open sockets that a new plug needs."""
@@ -91,12 +93,12 @@ class PlugEnds:
 
     def _needed_names(self, processor: str, plug: PlugSpec) -> dict[str, str]:
         """Return the open sockets of a processor that a plug uses under other names than theirs."""
-        part = self._parts.get(processor)
+        embedded = self._embedded.get(processor)
         needed = {}
         for end in (plug.source, plug.target):
-            if part and processor_of(end) == processor:
+            if embedded and processor_of(end) == processor:
                 name = short_name_of(end)
-                socket = part.user.open_sockets[name]
+                socket = embedded.placeholder.open_sockets[name]
                 if short_name_of(SocketName(socket)) != name:
                     needed[name] = socket
         return needed

@@ -6,7 +6,7 @@ from functools import partial
 
 from flowctl.base.text.formatting import age
 from flowctl.output.render.basics.table import Field, attributes, number, short
-from flowctl.output.render.networks.flow_tables import LOCK, with_rare
+from flowctl.output.render.networks.flow_tables import LOCK, table_with_locks_and_pauses
 
 FLOWS = (
     *attributes("name status"),
@@ -23,4 +23,4 @@ FLOWS = (
     Field("updated_at", show=age, wide=True, title="CHANGED"),
     Field("reason", show=short(60)),
 )
-flows = partial(with_rare, "networks", FLOWS)
+flows = partial(table_with_locks_and_pauses, "networks", FLOWS)

@@ -2,8 +2,8 @@
 
 Pure. A widget shows lines and repaints only the cells that `changes` names.
 
-A *cell* is one column of the terminal. A wide character takes two, and its second cell has an empty
-text (`text_width.py`).
+A wide character takes two cells of the terminal, and its second cell has an empty text
+(`text_width.py`).
 """
 
 from __future__ import annotations

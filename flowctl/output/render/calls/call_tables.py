@@ -20,20 +20,18 @@ from flowctl.base.text.formatting import (
     first_of,
     one_line,
     plain,
-    plural,
     printable,
     size,
 )
 from flowctl.base.text.terminal_text import final_text
 from flowctl.model.calls.call_events import reported_progress
-from flowctl.model.calls.call_queries import Cancelled, CancelledCall
 from flowctl.model.calls.calls import Call, Result, count_caught, own_failures
 from flowctl.model.calls.canvas import BOUND, FAILURE
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import RESULT_PLUG, Message
 from flowctl.model.calls.tags import Tag, tags_text
 from flowctl.model.calls.values import HIDDEN, JSON, Value
-from flowctl.model.states import ACTIVE, CallStatus
+from flowctl.model.states import ACTIVE
 from flowctl.model.summaries import CallRecords, RunRow
 from flowctl.output.render.basics.message_bodies import with_descriptions
 from flowctl.output.render.basics.table import Field, Sheet, Table, attributes, build, builtin
@@ -43,16 +41,16 @@ from flowctl.portable.formats.json_values import refuse_half_characters
 from flowctl.portable.formats.references import full_size
 from flowctl.portable.formats.unset_marks import without_marks
 
-_PREVIEW = 48
-_JSON = frozenset({JSON, ARGUMENTS, BOUND, FAILURE})
+_PREVIEW_CHARACTERS = 48
+_JSON_TYPES = frozenset({JSON, ARGUMENTS, BOUND, FAILURE})
 """Content types whose bodies are JSON; some are specific to flowctl, such as named arguments."""
 
 
-def _due(value: Any, now: datetime) -> str:
+def _due_text(value: Any, now: datetime) -> str:
     return f"in {duration(max(0.0, (value - now).total_seconds()))}" if value else NOTHING
 
 
-def _size(value: Any, _now: datetime) -> str:
+def _size_text(value: Any, _now: datetime) -> str:
     return size(value) if value else NOTHING
 
 
@@ -61,15 +59,15 @@ def _size_of_body(message: Message) -> int:
     return 0 if message.content_type == HIDDEN else full_size(message.body)
 
 
-def _id(value: Any, _now: datetime) -> str:
+def _short_id(value: Any, _now: datetime) -> str:
     return str(value)[:12] or NOTHING
 
 
-def _short(value: Any, _now: datetime) -> str:
+def _short_text(value: Any, _now: datetime) -> str:
     return printable(one_line(str(value or ""), 60)) or NOTHING
 
 
-def _time(value: Any, _now: datetime) -> str:
+def _time_text(value: Any, _now: datetime) -> str:
     return clock_time(value)
 
 
@@ -80,95 +78,15 @@ def failure_text(call: Call) -> str:
 
 
 def _exception_text(call: Call) -> str:
-    # The task returned a composition, and has failed only because a step of that has.
+    # The task returned a composition, and has failed only because a step has failed.
     if call.fails_with_step:
         return f"with its step {call.failed_step[:12]}" if call.failed_step else "with a step"
     return f"{call.failure.type}: {call.failure.message}" if call.failure else ""
 
 
-_MAY_HAVE_RUN = "; it may already have run, if its processor does not record all calls (`track`)"
-
-
-def describe_cancellation(gone: Cancelled) -> str:
-    """Return a sentence about the cancellation of a run and what it affects."""
-    if gone.was_done:
-        return f"nothing to cancel: run {gone.run_id} is done"
-    text = _describe_whole_run(gone) if gone.only is None else _describe_tagged(gone)
-    if gone.failed:
-        text += f"; it still has {plural(gone.failed, 'failed call')}: see flowctl errors"
-    return f"{text}; {_describe_clean_up(gone.run_id)}" if gone.cleans_up else text
-
-
-def _describe_clean_up(run_id: str) -> str:
-    return f"its clean-up still runs: flowctl wait run {run_id}"
-
-
-def _describe_whole_run(gone: Cancelled) -> str:
-    met = (
-        (gone.calls, "call"),
-        (gone.values, "waiting value"),
-        (gone.canvases, "composition"),
-        (gone.given_up, "failed call"),
-    )
-    known = ", ".join(plural(count, noun) for count, noun in met if count)
-    if gone.unconfirmed:
-        return _describe_unconfirmed(f"run {gone.run_id}", gone.unconfirmed) + (
-            known and f" ({known})"
-        )
-    if gone.only_in:
-        return _describe_unlocated(f"run {gone.run_id}", gone.only_in)
-    if gone.had_succeeded:
-        return (
-            f"too late for the composition of run {gone.run_id}: all its steps have finished; "
-            "any other calls of the run are cancelled"
-        )
-    text = f"run {gone.run_id} cancelled{known and f': {known}'}"
-    if gone.cleans_up:
-        return text
-    return f"{text}; no call is left to start" + (_MAY_HAVE_RUN if gone.may_have_run else "")
-
-
-def _describe_tagged(gone: Cancelled) -> str:
-    what = f"{plural(gone.calls, 'tagged call')} of run {gone.run_id}"
-    if gone.unconfirmed:
-        text = _describe_unconfirmed(what, gone.unconfirmed)
-    else:
-        text = f"{what} cancelled; the rest of the run continues, except what needs their results"
-    if gone.left:
-        text += f"; not cancelled: {plural(gone.left, 'call')} to which they have passed a result"
-    return text
-
-
-def cancelled_call(gone: CancelledCall) -> str:
-    """Return a sentence about the cancellation of a call."""
-    call = gone.call
-    what = f"call {gone.id}" + (f" of {call.socket}" if call else "")
-    if gone.unconfirmed:
-        return _describe_unconfirmed(what, gone.unconfirmed)
-    if gone.only_in:
-        return _describe_unlocated(what, gone.only_in)
-    if call and gone.cleans_up:
-        return f"{what} cancelled; {_describe_clean_up(call.run_id)}"
-    if call and call.status is CallStatus.CANCELLED and call.duration:
-        return f"{what} cancelled while it was running"
-    return f"{what} cancelled: no worker will start it" + (
-        _MAY_HAVE_RUN if gone.may_have_run else ""
-    )
-
-
-def _describe_unlocated(what: str, networks: Sequence[str]) -> str:
-    names = ", ".join(networks)
-    return f"{what}: cancellation requested; it applies only if it is queued in {names}"
-
-
-def _describe_unconfirmed(what: str, workers: Sequence[str]) -> str:
-    names = ", ".join(workers)
-    return f"{what}: cancellation requested, but not confirmed by {names}, which may still start it"
-
-
 RAN_BY = Field("version", show=lambda value, _: f"@{value}" if value else NOTHING, right=True)
 CALLS = (
-    Field("id", show=_id),
+    Field("id", show=_short_id),
     *attributes("socket status"),
     Field("attempt", right=True),
     Field("started_at", show=age, title="STARTED"),
@@ -176,13 +94,13 @@ CALLS = (
     Field("outputs", right=True),
     Field("received_at", show=age, title="RECEIVED", wide=True),
     Field("finished_at", show=age, title="FINISHED", wide=True),
-    Field("size", show=_size, right=True),
-    Field("run_id", show=_id, title="RUN"),
+    Field("size", show=_size_text, right=True),
+    Field("run_id", show=_short_id, title="RUN"),
     RAN_BY,
-    Field("parent", show=_id, wide=True),
+    Field("parent", show=_short_id, wide=True),
     *attributes("plug worker network", wide=True),
-    Field("replays", show=_id, wide=True),
-    Field("failure", failure_text, _short),
+    Field("replays", show=_short_id, wide=True),
+    Field("failure", failure_text, _short_text),
 )
 
 
@@ -195,10 +113,10 @@ def calls(
     total: int = 0,
 ) -> Table:
     """Return the table of calls; with `results` (by call ID) also their return values."""
-    shown = [] if results is None else [_result_field(results)]
+    result_fields = [] if results is None else [_result_field(results)]
     return build(
         "calls",
-        (*CALLS, *shown),
+        (*CALLS, *result_fields),
         values,
         now,
         name=lambda call: str(call.id),
@@ -212,26 +130,26 @@ def _result_field(results: Mapping[str, Result]) -> Field:
         result = results.get(call.id)
         return None if result is None else body_value(result)
 
-    return Field("result", value, _value)
+    return Field("result", value, _value_text)
 
 
-def _value(value: Any, _now: datetime) -> str:
-    return one_line(plain(value), _PREVIEW)
+def _value_text(value: Any, _now: datetime) -> str:
+    return one_line(plain(value), _PREVIEW_CHARACTERS)
 
 
 EVENTS = (
     Field("id", wide=True, right=True),
-    Field("at", show=_time),
+    Field("at", show=_time_text),
     *attributes("kind object action"),
-    Field("note", show=_short),
+    Field("note", show=_short_text),
     Field("network", wide=True),
-    Field("run_id", show=_id, wide=True, title="RUN"),
+    Field("run_id", show=_short_id, wide=True, title="RUN"),
 )
 events = partial(build, "events", EVENTS, name=lambda event: str(event.id))
 
 
 RUNS = (
-    Field("id", show=_id),
+    Field("id", show=_short_id),
     *attributes("network socket status"),
     *attributes("calls failed open", right=True),
     Field("partial", show=lambda value, _now: "partial" if value else NOTHING, title="NOTE"),
@@ -243,36 +161,38 @@ RUNS = (
         title="DURATION",
     ),
     *attributes("finished running caught", right=True, wide=True),
-    Field("waits", show=_short, wide=True),
+    Field("waits", show=_short_text, wide=True),
 )
 
 
-def summarize_run(values: Sequence[Call]) -> RunRow:
+def summarize_run(run_calls: Sequence[Call]) -> RunRow:
     """Return the row of the run that these calls make up."""
-    of_run = (call for call in values if call.run_id == values[0].run_id)  # a trace has others, too
+    of_run = (
+        call for call in run_calls if call.run_id == run_calls[0].run_id
+    )  # a trace has others, too
     # The earliest call without a parent, or else the earliest of all.
     first = min(of_run, key=lambda call: (bool(call.parent), began(call) or call_end(call) or LAST))
-    begins = [moment for call in values if (moment := began(call))]
-    ends = [moment for call in values if (moment := call_end(call))]
+    begins = [moment for call in run_calls if (moment := began(call))]
+    ends = [moment for call in run_calls if (moment := call_end(call))]
     return RunRow(
         id=first.run_id,
         network=first.network,
         socket=first.socket,
-        calls=len(values),
-        failed=len(own_failures(values)),
-        caught=count_caught(values),
-        running=sum(call.status in ACTIVE for call in values),
+        calls=len(run_calls),
+        failed=len(own_failures(run_calls)),
+        caught=count_caught(run_calls),
+        running=sum(call.status in ACTIVE for call in run_calls),
         began_at=min(begins, default=None),
         seconds=seconds_between(min(begins), max(ends)) if begins and ends else None,
-        partial=any(call.is_omitted for call in values),
+        partial=any(call.is_omitted for call in run_calls),
     )
 
 
-def omissions(values: Iterable[Call]) -> list[str]:
+def omissions(run_calls: Iterable[Call]) -> list[str]:
     """Return the different reasons why a run is partial, each with its socket."""
     reasons = (
         f"{call.socket}: {printable(one_line(call.failure.message, 120))}"
-        for call in values
+        for call in run_calls
         if call.failure and call.is_omitted
     )
     return list(dict.fromkeys(reasons))
@@ -299,10 +219,10 @@ def call_end(call: Call) -> datetime | None:
 
 def is_text(value: Value) -> bool:
     """Return whether a body is JSON or text, by its content type."""
-    return value.content_type in _JSON or value.content_type.startswith("text/")
+    return value.content_type in _JSON_TYPES or value.content_type.startswith("text/")
 
 
-def body_text(value: Value, limit: int = _PREVIEW) -> str:
+def body_text(value: Value, limit: int = _PREVIEW_CHARACTERS) -> str:
     """Return the beginning of a body as one line of text."""
     value = with_descriptions(value)
     body = value.body
@@ -323,7 +243,7 @@ def body_value(value: Value) -> Any:
     """
     body = value.body
     content_type = value.content_type
-    if content_type in _JSON:
+    if content_type in _JSON_TYPES:
         try:
             return _json_value(body)
         except ValueError:
@@ -342,26 +262,26 @@ def _json_value(body: bytes) -> Any:
 
 
 MESSAGES = (
-    Field("id", show=_id),
-    Field("run_id", show=_id, title="RUN"),
+    Field("id", show=_short_id),
+    Field("run_id", show=_short_id, title="RUN"),
     Field("plug"),
     Field("argument", wide=True),
     Field("attempt", right=True),
     Field("sent_at", show=age, title="SENT"),
-    Field("delayed_until", show=_due, title="DUE"),
-    Field("size", _size_of_body, _size, right=True),
-    Field("reason", show=_short),
+    Field("delayed_until", show=_due_text, title="DUE"),
+    Field("size", _size_of_body, _size_text, right=True),
+    Field("reason", show=_short_text),
     Field("origin", wide=True),
     Field("priority", wide=True),
-    Field("expires", show=_time, wide=True),
+    Field("expires", show=_time_text, wide=True),
 )
 
 
 def messages(values: Sequence[Message], now: datetime, *, is_page: bool = False) -> Table:
     """Return the table of messages that wait in a queue; documents hold the whole body.
 
-    Due times and plugs are wide columns if there are none, and in the pages of a listing, which
-    must all be alike.
+    The columns DUE and PLUG appear only with `-o wide` if no message has a value for them. So they
+    do with `is_page`, because all pages of a listing must have the same columns.
     """
     is_used = {
         "delayed_until": any(message.delayed_until for message in values),
@@ -392,13 +312,13 @@ def messages(values: Sequence[Message], now: datetime, *, is_page: bool = False)
 
 
 ERRORS = (
-    Field("id", show=_id),
+    Field("id", show=_short_id),
     Field("finished_at", show=age, title="FAILED"),
     Field("socket"),
     Field("attempt", right=True),
     Field("type", lambda call: call.failure.type if call.failure else ""),
-    Field("message", lambda call: call.failure.message if call.failure else "", _short),
-    Field("run_id", show=_id, title="RUN"),
+    Field("message", lambda call: call.failure.message if call.failure else "", _short_text),
+    Field("run_id", show=_short_id, title="RUN"),
     RAN_BY,
     Field("worker", wide=True),
 )
@@ -413,7 +333,8 @@ def errors(
 ) -> Table:
     """Return the table of failed calls, with the runs that replay them.
 
-    That column is wide if it is empty, and in the pages of a listing, which must all be alike.
+    The column of the replays appears only with `-o wide` if it is empty. So it does with `is_page`,
+    because all pages of a listing must have the same columns.
     """
     replayed = Field(
         "replayed_as",
@@ -427,12 +348,10 @@ def errors(
 def record_document(records: CallRecords) -> dict[str, Any]:
     """Return a call as a document, with its input and result."""
     document: dict[str, Any] = builtin(records.call)
-    given = records.given
-    result = records.result
-    if result:
-        document["result"] = body_value(result)
-    if given:
-        document["input"] = body_value(given)
+    if records.result:
+        document["result"] = body_value(records.result)
+    if records.given:
+        document["input"] = body_value(records.given)
     document["dropped_sends"] = builtin(records.dropped_sends)
     return document
 
@@ -445,7 +364,7 @@ def tags_property(tags: Sequence[Tag]) -> tuple[tuple[str, str], ...]:
 def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet:
     """Return everything about one call; `waits` tells where a queued call is, and why it waits."""
     call = records.call
-    given = records.given
+    call_input = records.given
     result = records.result
     texts = []
     if call.failure:
@@ -454,8 +373,8 @@ def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet
         texts.append(("Dropped sends", "\n".join(map(str, records.dropped_sends))))
     if call.output:
         texts.append(("Output", final_text(call.output)))
-    if given:
-        texts.append(("Input", body_text(given, 400)))
+    if call_input:
+        texts.append(("Input", body_text(call_input, 400)))
     if result:
         texts.append(("Result", body_text(result, 400)))
     document = record_document(records)

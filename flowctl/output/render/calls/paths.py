@@ -1,6 +1,6 @@
 """The path of one run through its network: running time per processor, waiting time per plug.
 
-The graph in the cockpit shows it; a *card* is the box of a processor or socket there.
+The cockpit shows these times on the boxes and lines of its graph.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Tables of what waits in the database.
 
-A *wait* is the calls of one socket that wait for one reason, such as a limit, a delay or a join.
-Its *groups* are the partitions with most calls, or the oldest joins (`model/calls/waits.py`).
+A row is a `Wait` (`model/calls/waits.py`). `Wait.groups` are the partitions with most calls, or the
+oldest joins.
 """
 
 from __future__ import annotations

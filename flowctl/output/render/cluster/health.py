@@ -1,6 +1,6 @@
 """Findings as tables of `flowctl doctor` and `flowctl why`, and in details; the systemd units.
 
-A *finding* is the result of one check, with its remedy. The keys of the fields, such as `said`, are
+A `Finding` is the result of one check, with its remedy. The keys of the fields, such as `said`, are
 those of `-o json`, so they must not change.
 """
 

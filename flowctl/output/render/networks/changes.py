@@ -1,7 +1,8 @@
 """A plan as text, as a diff and as a JSON document.
 
-A *plan* is what applying a recipe would change. `waiting` has the number of messages in each queue
-that loses its consumer, and `affected` the work of the processors that are removed or restarted.
+The plan lists what applying a recipe would change. `waiting` has the number of messages in each
+queue that loses its consumer, and `affected` the work of the processors that are removed or
+restarted.
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
 """Tables and sheets of networks, processors, sockets, tasks, plugs and queues.
 
-A *table* lists objects, with a `Field` for each column; `wide` ones appear only with `-o wide`. A
-*sheet* shows one object: its fields as properties, then tables of related objects, then long texts.
+A `Table` lists objects, with a `Field` for each column; `wide` fields appear only with `-o wide`. A
+`Sheet` shows one object: its fields as properties, then tables of related objects, then long texts.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -19,7 +19,6 @@ from flowctl.model.addresses import address_of, short_name_of
 from flowctl.model.networks.flow import (
     Network,
     Plug,
-    PlugKind,
     Processor,
     Socket,
     SocketSpec,
@@ -34,7 +33,6 @@ from flowctl.model.networks.flow import (
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.waits import Join
 from flowctl.model.networks.webhooks import PATH, Webhook
-from flowctl.model.networks.words import OF_APPS, Words, words_for
 
 if TYPE_CHECKING:
     from flowctl.model.summaries import QueueRow
@@ -69,15 +67,17 @@ PAUSED_SOCKETS = Field(
     wide=True,
     title="PAUSED",
 )
-_RARE = {"lock": LOCK, "paused": PAUSED, "paused_sockets": PAUSED_SOCKETS}
+_LOCK_AND_PAUSE_FIELDS = {"lock": LOCK, "paused": PAUSED, "paused_sockets": PAUSED_SOCKETS}
 
 
-def with_rare(kind: str, fields: Sequence[Field], values: Iterable[Any], now: datetime) -> Table:
+def table_with_locks_and_pauses(
+    kind: str, fields: Sequence[Field], values: Iterable[Any], now: datetime
+) -> Table:
     """Return a table that shows the columns of locks and pauses whenever a row has one."""
     rows = list(values)
     used = [
         field
-        for name, field in _RARE.items()
+        for name, field in _LOCK_AND_PAUSE_FIELDS.items()
         if field in fields and any(getattr(row, name) for row in rows)
     ]
     shown = [replace(field, wide=False) if field in used else field for field in fields]
@@ -99,31 +99,33 @@ _BY_URGENCY = ("error", "pending", "starting", "stopping", "paused", "running", 
 
 
 def networks(
-    present: Sequence[Network],
+    existing: Sequence[Network],
     processors: Iterable[Processor],
     now: datetime,
     deleted: Sequence[Network] = (),
 ) -> Table:
     """Return the table of networks, each with the most urgent status of its processors.
 
-    `deleted` are copies whose deletion is not complete.
+    `deleted` are networks of environments whose deletion is not complete.
     """
-    listed = [*present, *deleted]
-    found = {(processor.network, processor.status.value) for processor in processors}
+    listed = [*existing, *deleted]
+    statuses = {(processor.network, processor.status.value) for processor in processors}
 
     def status(network: Network) -> str:
         if network in deleted:
             return "deleting"
-        return next((name for name in _BY_URGENCY if (network.name, name) in found), "ready")
+        return next((name for name in _BY_URGENCY if (network.name, name) in statuses), "ready")
 
-    has_copies = any(environment_of(network.name) for network in listed)
+    has_environments = any(environment_of(network.name) for network in listed)
     environment = Field(
         "environment",
         lambda network: environment_of(network.name) or PRODUCTION,
-        wide=not has_copies,
+        wide=not has_environments,
     )
     name, *others = NETWORKS
-    return with_rare("networks", (name, environment, Field("status", status), *others), listed, now)
+    return table_with_locks_and_pauses(
+        "networks", (name, environment, Field("status", status), *others), listed, now
+    )
 
 
 def source_text(source: Source) -> str:
@@ -187,7 +189,7 @@ PROCESSORS = (
     Field("updated_at", show=age, wide=True, title="UPDATED"),
     Field("error", show=_cut_text),
 )
-processors = partial(with_rare, "processors", PROCESSORS)
+processors = partial(table_with_locks_and_pauses, "processors", PROCESSORS)
 
 SOCKETS = (
     *attributes("name network"),
@@ -208,7 +210,7 @@ SOCKETS = (
     ),
     Field("queue"),
 )
-sockets = partial(with_rare, "sockets", SOCKETS)
+sockets = partial(table_with_locks_and_pauses, "sockets", SOCKETS)
 
 TASKS = (
     *attributes("name processor module"),
@@ -226,8 +228,8 @@ ARGUMENTS = (
 
 def tasks(values: Iterable[Task], now: datetime) -> Table:
     """Return the table of tasks; a task that serves several sockets is listed once."""
-    known = {(task.processor, task.name): task for task in values}
-    return build("tasks", TASKS, known.values(), now)
+    distinct = {(task.processor, task.name): task for task in values}
+    return build("tasks", TASKS, distinct.values(), now)
 
 
 PLUGS = (
@@ -267,9 +269,9 @@ QUEUES = (
 def queues(values: Iterable[QueueRow], now: datetime) -> Table:
     """Return the table of queues; a footer explains unknown numbers."""
     rows = list(values)
-    silent = any(row.ready is None for row in rows)
+    is_broker_silent = any(row.ready is None for row in rows)
     footer = "? means unknown: the broker does not respond; run `flowctl doctor`"
-    return build("queues", QUEUES, rows, now, footer=footer if silent else "")
+    return build("queues", QUEUES, rows, now, footer=footer if is_broker_silent else "")
 
 
 def network_sheet(topology: Topology, now: datetime) -> Sheet:
@@ -300,7 +302,7 @@ def _without_pauses(fields: Sequence[Field]) -> list[Field]:
 
 def processor_sheet(
     processor: Processor,
-    own: Sequence[Socket],
+    own_sockets: Sequence[Socket],
     tables: Sequence[tuple[str, Table]],
     now: datetime,
     newer: int = 0,
@@ -308,7 +310,7 @@ def processor_sheet(
     """Return everything about one processor; `newer` is a later version in the library, or 0."""
     spec = processor.spec
     hint = f" (version {newer} exists: flowctl library update {processor.address})" if newer else ""
-    more = {
+    optional_properties = {
         "requirements": ", ".join(spec.requirements),
         "env": ", ".join(spec.env),
         "labels": plain(spec.labels),
@@ -335,9 +337,11 @@ def processor_sheet(
         kind="processor",
         name=processor.name,
         properties=properties(_without_pauses(PROCESSORS), processor, now)
-        + tuple((key, value) for key, value in more.items() if value and value != NOTHING),
-        document={**to_document(processor), "sockets": [socket.name for socket in own]},
-        tables=(("Sockets", sockets(own, now)), *tables),
+        + tuple(
+            (key, value) for key, value in optional_properties.items() if value and value != NOTHING
+        ),
+        document={**to_document(processor), "sockets": [socket.name for socket in own_sockets]},
+        tables=(("Sockets", sockets(own_sockets, now)), *tables),
         texts=tuple(texts),
     )
 
@@ -346,7 +350,7 @@ def _socket_properties(spec: SocketSpec) -> tuple[tuple[str, str], ...]:
     timeout = ""
     if spec.timeout is not None:
         timeout = duration(spec.timeout) if spec.timeout else "none"
-    limits = {
+    settings = {
         "timeout": timeout,
         "retries": str(spec.retry.max) if spec.retry else "",
         "rate": f"{spec.rate.calls:g} in {duration(spec.rate.per)}" if spec.rate else "",
@@ -360,7 +364,7 @@ def _socket_properties(spec: SocketSpec) -> tuple[tuple[str, str], ...]:
         "at most once": "yes" if spec.at_most_once else "",
         "hide input": "yes" if spec.hide_input else "",
     }
-    return tuple((key, text) for key, text in limits.items() if text)
+    return tuple((key, text) for key, text in settings.items() if text)
 
 
 def _partition_rules(spec: SocketSpec) -> dict[str, str]:
@@ -458,7 +462,7 @@ def plug_sheet(
     )
 
 
-def task_sheet(task: Task, users: Sequence[Socket], now: datetime) -> Sheet:
+def task_sheet(task: Task, task_sockets: Sequence[Socket], now: datetime) -> Sheet:
     """Return everything about one task; its code is the override where there is one."""
     return Sheet(
         kind="task",
@@ -467,7 +471,7 @@ def task_sheet(task: Task, users: Sequence[Socket], now: datetime) -> Sheet:
         document=builtin(task),
         tables=(
             ("Arguments", build("arguments", ARGUMENTS, task.arguments, now)),
-            ("Sockets", sockets(users, now)),
+            ("Sockets", sockets(task_sockets, now)),
         ),
         texts=(_code_section(task),) if task.code or task.source else (),
     )
@@ -478,10 +482,10 @@ def _code_section(task: Task) -> tuple[str, str]:
 
 
 def properties(
-    fields: Sequence[Field], thing: object, now: datetime
+    fields: Sequence[Field], subject: object, now: datetime
 ) -> tuple[tuple[str, str], ...]:
     """Return the fields of one object as pairs; those that hold nothing are left out."""
-    shown = ((_property_label(field), _property_text(field, thing, now)) for field in fields)
+    shown = ((_property_label(field), _property_text(field, subject, now)) for field in fields)
     return tuple((key, text) for key, text in shown if text not in ("", NOTHING))
 
 
@@ -495,19 +499,19 @@ def row_sheet(
     kind: str,
     name: str,
     fields: Sequence[Field],
-    thing: object,
+    subject: object,
     now: datetime,
     *tables: tuple[str, Table],
 ) -> Sheet:
     """Return the columns of an object as its details, with tables of related objects."""
-    (document,) = build(kind, fields, [thing], now, name=lambda _: name).items
-    return Sheet(kind, name, properties(fields, thing, now), document, tables)
+    (document,) = build(kind, fields, [subject], now, name=lambda _: name).items
+    return Sheet(kind, name, properties(fields, subject, now), document, tables)
 
 
-def _property_text(field: Field, thing: object, now: datetime) -> str:
+def _property_text(field: Field, subject: object, now: datetime) -> str:
     if field.text:
-        return field.text(thing)
-    value = field.value(thing)
+        return field.text(subject)
+    value = field.value(subject)
     if isinstance(value, datetime):
         return f"{clock_time(value)} ({age(value, now)})"
     if isinstance(value, Lock):
@@ -515,83 +519,6 @@ def _property_text(field: Field, thing: object, now: datetime) -> str:
     if field.show is _cut_text:  # the other lines are in a separate section
         return plain(value).partition("\n")[0]
     return field.show(value, now)
-
-
-def tree(topology: Topology, hosts: Mapping[str, Sequence[tuple[str, str]]]) -> str:
-    """Return a network as the indented text that `ls network NAME` prints.
-
-    `hosts` maps the name of a processor to its (node, worker) pairs; a processor without workers is
-    listed under placeholders.
-    """
-    words = words_for(processor.spec for processor in topology.processors)
-    lines = [f"{words.network}::{topology.network.name}"]
-    places: dict[str, dict[str, list[Processor]]] = {}
-    for processor in topology.processors:
-        for node, worker in hosts.get(processor.name) or [("-", "-")]:
-            places.setdefault(node, {}).setdefault(worker, []).append(processor)
-    for node in sorted(places):
-        lines += [_tree_label(2, "node", node), _tree_label(4, "agent", node.removesuffix(".node"))]
-        for worker in sorted(places[node]):
-            lines.append(_tree_label(6, "worker", worker))
-            for processor in places[node][worker]:
-                lines += _processor_tree(topology, processor, words)
-    return "\n".join(lines) + "\n"
-
-
-def _processor_tree(topology: Topology, processor: Processor, words: Words) -> list[str]:
-    lines = [_tree_label(8, "processor", processor.name)]
-    for socket in topology.sockets:
-        if socket.processor == processor.name:
-            lines += (_task_tree if words == OF_APPS else _socket_tree)(processor, socket)
-            lines += _connections_tree(topology, socket)
-    return lines
-
-
-def _task_tree(processor: Processor, socket: Socket) -> list[str]:
-    lines = [_tree_label(10, "task", socket.name)]
-    module, _, function = socket.spec.task.rpartition(":")
-    if function:  # an approval has none
-        module = module or processor.spec.source.module or processor.spec.source.kind
-        lines += [_tree_label(14, "module", module), _tree_label(17, "function", function)]
-    return lines
-
-
-def _socket_tree(processor: Processor, socket: Socket) -> list[str]:
-    module = processor.spec.source.module or processor.spec.source.kind
-    return [
-        _tree_label(10, "socket", socket.name),
-        _tree_label(12, "task", f"{processor.name}.{socket.spec.task}"),
-        _tree_label(14, "module", module),
-        _tree_label(17, "function", socket.spec.task),
-    ]
-
-
-def _connections_tree(topology: Topology, socket: Socket) -> list[str]:
-    lines = []
-    for plug in topology.plugs:
-        if plug.spec.source == socket.name:
-            lines += _plug_tree(plug)
-    arguments = [parameter.name for parameter in socket.task.arguments] if socket.task else []
-    fed = [plug.spec.argument for plug in topology.plugs if plug.spec.target == socket.name]
-    for argument in dict.fromkeys([*arguments, *(name for name in fed if name)]):
-        lines.append(_tree_label(20, "argument", argument))
-        for plug in topology.plugs:
-            if plug.spec.target == socket.name and plug.spec.argument == argument:
-                lines += _plug_tree(plug)
-    return lines
-
-
-def _plug_tree(plug: Plug) -> list[str]:
-    error = " (on error)" if plug.spec.kind is PlugKind.ERROR else ""
-    return [
-        _tree_label(22, "plug", plug.name + error),
-        _tree_label(24, "source", plug.spec.source),
-        _tree_label(24, "target", plug.spec.target),
-    ]
-
-
-def _tree_label(indent: int, word: str, name: str) -> str:
-    return f"{' ' * indent}{word}::{name}"
 
 
 def document_of(topology: Topology, shown: Sequence[Socket]) -> Document:

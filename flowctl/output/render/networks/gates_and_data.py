@@ -1,7 +1,7 @@
 """Tables of gates and of the objects of data processors.
 
-A *gate* is a processor that holds its messages while it is closed. A *data processor* has no
-function: it sends named objects.
+A gate holds its messages while it is closed. A data processor sends named objects, without running
+a function.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""The table of rollouts, and the details of one, which compare its *sides*: old and new version.
+"""The table of rollouts, and the details of one, which compare the old and the new version.
 
-In a *rollout*, a new version of processors gets a share of the runs beside the old one, until it is
-promoted or withdrawn. `previous` has the old version of each of these processors.
+The new version gets a share of the runs until it is promoted or withdrawn. `previous` has the old
+version of each processor in the rollout.
 """
 
 from __future__ import annotations
