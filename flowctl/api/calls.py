@@ -372,10 +372,10 @@ def _check_call(control: Control, token: Token, right: Right, call: Call) -> Non
 
     Tokens contain the present names; a call has those from when it was made.
     """
-    place = call.network, call.socket
+    network_and_socket = call.network, call.socket
     if token.networks:
-        place = renamed_queues.present_sockets(control, [call])[call.id]
-    check_socket(token, right, *place)
+        network_and_socket = renamed_queues.present_sockets(control, [call])[call.id]
+    check_socket(token, right, *network_and_socket)
 
 
 def _check_record(control: Control, token: Token, call: Call) -> None:

@@ -379,13 +379,17 @@ def _as_components(schema: Schema, name: str, components: dict[str, Schema]) -> 
     if '"$ref"' not in json.dumps(schema):
         return schema
     parts = {name: {key: value for key, value in schema.items() if key not in _DEFINITIONS}}
-    places = {"#": name}
+    component_names = {"#": name}
     for key in _DEFINITIONS:
         for definition, part in schema.get(key, {}).items():
             component = f"{name}.{re.sub('[^A-Za-z0-9_-]', '_', definition)}"
-            places[f"#/{key}/{definition.replace('~', '~0').replace('/', '~1')}"] = component
+            component_names[f"#/{key}/{definition.replace('~', '~0').replace('/', '~1')}"] = (
+                component
+            )
             parts[component] = part
-    components.update((component, _relocate(part, places)) for component, part in parts.items())
+    components.update(
+        (component, _relocate(part, component_names)) for component, part in parts.items()
+    )
     return {"$ref": _COMPONENTS + name}
 
 

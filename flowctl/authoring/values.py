@@ -284,10 +284,12 @@ def _socket_of_function(complaint: str, target: object, members: list[Member]) -
     ]
     if len(sockets) == 1:
         return sockets[0]
-    what = f"{len(sockets)} sockets of the network" if sockets else "no socket of the network"
+    matching_sockets = (
+        f"{len(sockets)} sockets of the network" if sockets else "no socket of the network"
+    )
     shown = getattr(function, "__qualname__", repr(function))
     raise InvalidInput(
-        f"{complaint} {shown}, which is {what}",
+        f"{complaint} {shown}, which is {matching_sockets}",
         remedy='write it as "processor.socket"',
     )
 

@@ -172,9 +172,9 @@ class Handle(handles.Handle[T_co]):
         began = control.clock.monotonic()
         self._await_run(seconds)
         socket = self._session.socket(address_of(task.app.name, task.socket))
-        for later in run_results.successors(control, self.id, socket):
-            left = seconds and max(began + seconds - control.clock.monotonic(), 0.001)
-            cast("Handle[R]", task.handle(later))._await_run(left)  # noqa: SLF001
+        for successor in run_results.successors(control, self.id, socket):
+            remaining_seconds = seconds and max(began + seconds - control.clock.monotonic(), 0.001)
+            cast("Handle[R]", task.handle(successor))._await_run(remaining_seconds)  # noqa: SLF001
         return task.handle(run_results.only_call(control, self.id, socket).id).result()
 
     async def arun_result(self, task: DeclaredTask[R], timeout: Duration | None = None) -> R:
@@ -281,12 +281,12 @@ class Handle(handles.Handle[T_co]):
 
     def _late(self, timeout: float | None, reader: streams.StreamReader | None = None) -> TimedOut:
         """Return the error for a result, or the next value of `reader`, that is overdue."""
-        what = "value" if reader else "result"
-        again = f"stream(start={reader.position})" if reader else "result()"
+        awaited = "value" if reader else "result"
+        next_attempt = f"stream(start={reader.position})" if reader else "result()"
         name = self._record.name if self._record else "the call"
         return TimedOut(
-            f"{name}: no {what} after {timeout or 0:g} s: {self._pending.state}",
-            remedy=f'the call continues; ask again: flow.handle("{self.id}").{again}',
+            f"{name}: no {awaited} after {timeout or 0:g} s: {self._pending.state}",
+            remedy=f'the call continues; ask again: flow.handle("{self.id}").{next_attempt}',
         )
 
     def _value(self) -> T_co:

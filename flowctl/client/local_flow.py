@@ -178,14 +178,16 @@ class LocalFlow:
             if isinstance(recipe, App) and recipe.name in self._networks and not variables:
                 if schedules is None and (not isolated or recipe.name in self._isolated):
                     return
-                what = "it cannot be isolated" if isolated else "its schedules cannot be chosen"
+                consequence = (
+                    "it cannot be isolated" if isolated else "its schedules cannot be chosen"
+                )
                 raise InvalidInput(
-                    f"app {recipe.name} is loaded already, so {what};"
+                    f"app {recipe.name} is loaded already, so {consequence};"
                     " the first `load`, send, `results` or `sent` loads an app",
                     remedy="begin the test with this `load`",
                 )
-            places = recipe if isinstance(recipe, list | tuple) else [recipe]
-            with _unmocked(places):
+            locations = recipe if isinstance(recipe, list | tuple) else [recipe]
+            with _unmocked(locations):
                 parsed = read_one(recipe, variables=variables, warns=False)
             expanded = embedded_recipes.with_networks(parsed, self._opening)
             parsed = embedded_recipes.self_contained(parsed, expanded, self._opening)
@@ -201,7 +203,7 @@ class LocalFlow:
             run_recipe.apply(self._control, replace(parsed, spec=spec))
             self._queue.scheduler.declare_queues()
             self._networks[spec.name] = replace(expanded, plugs=()) if isolated else expanded
-            self._unloaded[spec.name] = places
+            self._unloaded[spec.name] = locations
             if isolated and schedules is None:
                 self._isolated.add(spec.name)
 

@@ -345,5 +345,7 @@ class Processor:
     def __dir__(self) -> list[str]:
         address = self._session.address(self._name)
         network, processor = split_name(address)
-        known = sockets.list_sockets(self._session.control, network)
-        return sorted(socket.spec.name for socket in known if socket.processor == processor)
+        network_sockets = sockets.list_sockets(self._session.control, network)
+        return sorted(
+            socket.spec.name for socket in network_sockets if socket.processor == processor
+        )

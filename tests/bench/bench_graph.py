@@ -86,8 +86,8 @@ def main():
     rng = random.Random(int(sys.argv[1]) if len(sys.argv) > 1 else 1)
     reference = graph(*R1)
     for name, options in (
-        ("reference, as it likes", PictureOptions(live=True)),
-        ("reference in 60 x 24", PictureOptions(width=60, height=24, live=True)),
+        ("reference, as it likes", PictureOptions(has_numbers=True)),
+        ("reference in 60 x 24", PictureOptions(width=60, height=24, has_numbers=True)),
         ("reference in 160", PictureOptions(width=160)),
     ):
         spent, drawing = best(lambda options=options: draw(reference, options))
@@ -97,7 +97,7 @@ def main():
             big = make(count, rng)
             numbers = overlay(big)
             for orient in Orient:
-                options = PictureOptions(orient=orient, live=True, level=Level.RATE)
+                options = PictureOptions(orient=orient, has_numbers=True, level=Level.RATE)
                 spent, drawing = best(lambda big=big, options=options: draw(big, options), 3)
                 name = f"{count} vertices, {len(big.edges)} edges, {make.__name__}, {orient}"
                 report(name, spent, size(drawing))

@@ -5,7 +5,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from flowctl.features.graph.drawing.labels import Level
-from flowctl.features.graph.drawing.layout import LayoutMetrics, Orient, lay_out, skeletons
+from flowctl.features.graph.drawing.layout import LayoutMetrics, Orient, lay_out, ordered_components
 from flowctl.features.graph.drawing.picture import PictureOptions, draw
 from tests.drawings import graph, overlay, read
 
@@ -58,12 +58,12 @@ def test_ascii_picture_has_the_same_shape(drawn, orient):
 @settings(max_examples=150, deadline=None)
 @given(graphs(), st.sampled_from(NAMES), st.sampled_from(NAMES))
 def test_a_new_vertex_leaves_the_order_of_the_others(drawn, near, far):
-    old = skeletons(drawn)
+    old = ordered_components(drawn)
     seed = lay_out(old, metrics(drawn)).order
     arrows = [f"{edge.source}>{edge.target}" for edge in drawn.edges]
     names = [vertex.name for vertex in drawn.vertices]
     grown = graph(*names, *arrows, f"{near}>new", *([f"new>{far}"] if far != near else []))
-    before, after = ranks(old), ranks(skeletons(grown, seed))
+    before, after = ranks(old), ranks(ordered_components(grown, seed))
     for one in names:
         for two in names:
             apart = before[one][0] != before[two][0] or after[one][0] != after[two][0]
@@ -82,5 +82,5 @@ def ranks(parts):
         for part in parts
         for number, layer in enumerate(part.mesh.layers)
         for position, item in enumerate(layer)
-        if item < part.mesh.real
+        if item < part.mesh.vertex_count
     }

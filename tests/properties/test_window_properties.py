@@ -28,7 +28,7 @@ def test_a_window_shows_the_same_as_the_whole_picture(
     arrows: list[tuple[str, str, str]], live: bool, place: tuple[int, int, int, int], noted: str
 ) -> None:
     drawn = graph(*NAMES, *(f"{one}{way}>{two}" for one, way, two in arrows if one != two))
-    drawing = draw(drawn, PictureOptions(live=live))
+    drawing = draw(drawn, PictureOptions(has_numbers=live))
     notes = {Item(noted): Span("+ added", Tone.GOOD)}
     whole = Box(x=0, y=0, width=drawing.layout.width, height=drawing.layout.height)
     x, y, width, height = place
@@ -42,7 +42,7 @@ def test_a_window_shows_the_same_as_the_whole_picture(
 
 def test_a_card_that_is_tall_because_of_its_plugs_shows_its_note() -> None:
     drawn = graph(*NAMES, *(f"{name}>h" for name in NAMES[:-1]), *(f"h!>{name}" for name in "abc"))
-    drawing = draw(drawn, PictureOptions(live=True))
+    drawing = draw(drawn, PictureOptions(has_numbers=True))
     assert len(drawing.picture.cards["h"]) >= 4
     whole = Box(x=0, y=0, width=drawing.layout.width, height=drawing.layout.height)
     scene = Scene(drawing, overlay(drawn), whole, notes={Item("h"): Span("+ added", Tone.GOOD)})

@@ -1,8 +1,8 @@
 """`call`, `send` and `result`: make calls and read them.
 
-`limit` is `--timeout` in seconds; 0 means none. The values of a generator with `stream` can be read
-while it runs. `--each` is carried out by `frame/piping.py` for `call`, and by `frame/sending.py`
-for `send`.
+A `timeout_seconds` of 0 means no limit. The values of a generator with `stream` can be read while
+it runs. `--each` is carried out by `frame/piping.py` for `call`, and by `frame/sending.py` for
+`send`.
 """
 
 from __future__ import annotations
@@ -126,7 +126,7 @@ def call(
     a.x(limit=3) binds an argument.
     """
     session = session_of(ctx)
-    limit = seconds(timeout)
+    timeout_seconds = seconds(timeout)
     if is_timed and (each or is_async or canvases.parse_canvas(socket)):
         raise InvalidInput("--timing needs one task and one call to wait for")
     options = SendOptions(key=key).with_urgency(priority, expires).with_tags(tag)
@@ -134,17 +134,30 @@ def call(
         if arg:
             raise InvalidInput("--each cannot be combined with --arg")
         if is_async:
-            warn_ignored(session.flags, {"--timeout": limit}, "with --each --async")
+            warn_ignored(session.flags, {"--timeout": timeout_seconds}, "with --each --async")
             _send_each(session, socket, data, options, form_of(text, raw))
         else:
-            _call_each(session, socket, data, options, form=form_of(text, raw), limit=limit)
+            _call_each(
+                session,
+                socket,
+                data,
+                options,
+                form=form_of(text, raw),
+                timeout_seconds=timeout_seconds,
+            )
         return
     payloads = read_payloads(data, form=form_of(text, raw), arguments=arg or [])
     if canvas := canvases.parse_canvas(socket):
-        _call_canvas(session, canvas, payloads, options, limit, is_async=is_async)
+        _call_canvas(session, canvas, payloads, options, timeout_seconds, is_async=is_async)
     else:
         _call_socket(
-            session, socket, payloads, options, limit, is_async=is_async, is_timed=is_timed
+            session,
+            socket,
+            payloads,
+            options,
+            timeout_seconds,
+            is_async=is_async,
+            is_timed=is_timed,
         )
 
 
@@ -153,12 +166,12 @@ def _call_socket(
     name: str,
     payloads: list[Payload],
     options: SendOptions,
-    limit: float,
+    timeout_seconds: float,
     *,
     is_async: bool,
     is_timed: bool,
 ) -> None:
-    with session.control_for_send(limit) as control:
+    with session.control_for_send(timeout_seconds) as control:
         target = piping.target_of(control, name)
         (chosen,) = balancing.balance(control, target.sockets, 1)
         ids = target.ids(control, options, range(len(payloads)))
@@ -174,9 +187,9 @@ def _call_socket(
             chosen, payloads, options, ids=ids, times=times, will_wait=will_wait
         )
         if streams.is_stream(chosen):
-            _print_stream(session, control, pending, limit)
+            _print_stream(session, control, pending, timeout_seconds)
             return
-        answer = _await(session, control, pending, limit)
+        answer = _await(session, control, pending, timeout_seconds)
         with timing.show_times(control, times):
             _print_answer(session, control, answer)
 
@@ -194,18 +207,18 @@ def _call_canvas(
     canvas: Node,
     payloads: list[Payload],
     options: SendOptions,
-    limit: float,
+    timeout_seconds: float,
     *,
     is_async: bool,
 ) -> None:
     network = session.settings.network
     _refuse_arguments(payloads)
-    with session.control_for_send(limit) as control:
+    with session.control_for_send(timeout_seconds) as control:
         if is_async:
             _show_roots(session, canvases.send(control, canvas, payloads, options, network=network))
             return
         (pending,) = Requester(control).send_canvases(canvas, payloads, options, network=network)
-        _print_answer(session, control, _await(session, control, pending, limit))
+        _print_answer(session, control, _await(session, control, pending, timeout_seconds))
 
 
 def _refuse_arguments(payloads: list[Payload]) -> None:
@@ -222,13 +235,19 @@ def _show_roots(session: Session, ids: Sequence[CallId]) -> None:
 
 
 def _call_each(
-    session: Session, name: str, data: str | None, options: SendOptions, *, form: Form, limit: float
+    session: Session,
+    name: str,
+    data: str | None,
+    options: SendOptions,
+    *,
+    form: Form,
+    timeout_seconds: float,
 ) -> None:
     with session.control_for_send() as control:
         target = piping.target_of(control, name)
         with piping.Results(session.flags) as results:
             failed = piping.call_each(
-                results, control, target, data, options, form=form, limit=limit
+                results, control, target, data, options, form=form, limit=timeout_seconds
             )
     if failed:
         raise typer.Exit(exit_codes.FAILED)
@@ -246,12 +265,14 @@ def _await(
     session: Session,
     control: Control,
     pending: PendingCall,
-    limit: float,
+    timeout_seconds: float,
     stall: StallWatch | None = None,
 ) -> Answer:
     """Wait for the answer of a call, and report its progress meanwhile."""
     try:
-        return pending.wait(control, limit or None, _progress(session, control, pending, stall))
+        return pending.wait(
+            control, timeout_seconds or None, _progress(session, control, pending, stall)
+        )
     except TimedOut as error:
         raise piping.late(error, pending) from error
 
@@ -274,7 +295,7 @@ def _print_stream(
     session: Session,
     control: Control,
     pending: PendingCall,
-    limit: float,
+    timeout_seconds: float,
     stall: StallWatch | None = None,
 ) -> None:
     """Print the values of a call as they come, if it has any, and then its result.
@@ -286,7 +307,7 @@ def _print_stream(
     rows = []
     on_change: Callable[[str], None] | None = _progress(session, control, pending, stall)
     try:
-        while page := reader.next_page(limit or None, on_change):
+        while page := reader.next_page(timeout_seconds or None, on_change):
             on_change = None  # no reports of progress between the values
             for value in page:
                 if session.flags.output is OutputFormat.CSV:  # at the end, the columns are known
@@ -301,7 +322,8 @@ def _print_stream(
         if rows:
             show_rows(rows, session.flags)
     assert pending.answer is not None
-    if not (piping.is_void(pending.answer) and (reader.position or not stall)):
+    is_stream = reader.position > 0 or stall is None
+    if not (is_stream and piping.is_void(pending.answer)):
         _print_answer(session, control, pending.answer)
 
 
@@ -403,21 +425,27 @@ def result(
     --timeout implies --wait.
     """
     session = session_of(ctx)
-    limit = seconds(timeout)
+    timeout_seconds = seconds(timeout)
     wait = wait or bool(timeout)
-    with session.control(timeout=0.0 if name == "-" else limit, allow_older=True) as control:
+    with session.control(
+        timeout=0.0 if name == "-" else timeout_seconds, allow_older=True
+    ) as control:
 
         def answer_of(call_id: str) -> Answer:
             if wait:
                 return _await(
-                    session, control, RecordedCall(CallId(call_id)), limit, StallWatch(control)
+                    session,
+                    control,
+                    RecordedCall(CallId(call_id)),
+                    timeout_seconds,
+                    StallWatch(control),
                 )
             return recorded_outcome(control, queued.find(control, call_id).call)
 
         if name != "-":
             pending = RecordedCall(CallId(name.removeprefix("call/")))
             pending.answer = None if wait else answer_of(pending.ids[0])
-            _print_stream(session, control, pending, limit, StallWatch(control))
+            _print_stream(session, control, pending, timeout_seconds, StallWatch(control))
             return
         ids = piping.ids_of(piping.lines_of(open_input(None)))
         with piping.Results(session.flags) as results:

@@ -127,8 +127,8 @@ def purge(
     with session.control() as control:
         name = queues.find(control, queue, dead=dead)
         waiting = sum(queues.count_waiting(control, [name]).values())
-        what = "Permanently delete" if for_good else "Move to the trash"
-        session.confirm(f"{what} {plural(waiting, 'message')} of {name}?", yes=yes)
+        verb = "Permanently delete" if for_good else "Move to the trash"
+        session.confirm(f"{verb} {plural(waiting, 'message')} of {name}?", yes=yes)
 
         lines = ProgressLines(partial(print_message, session.flags), control.clock.monotonic)
 

@@ -82,7 +82,7 @@ _UNFINISHED = (*ACTIVE, CallStatus.WAITING)
 _ON_NAMED = "on a named object"
 _CALLS = ("call",)
 _RECORDS = ("call", "run")
-_TAKEN_BY = {
+_KINDS_OF_OPTION = {
     "page": (*_CALLS, "approval"),
     "rows": ("call", "run", "change", "version"),
     "unfinished": _RECORDS,
@@ -109,14 +109,14 @@ _TAKEN_BY = {
     "agent": ("deployment", "worker"),
     "everything": ("queue",),
 }
-_INSTEAD = {
+"""Options of `ls` that apply only to some kinds, with those kinds."""
+_REMEDY_OF_OPTION = {
     "page": "omit it; for runs, changes and versions, --rows lists more",
     "rows": "omit it",
     "ascending": "use --sort COLUMN, which works for every kind",
     "everything": "omit it",
 }
 """The remedies for those of these options that do not filter."""
-"""Options of `ls` that apply only to some kinds, with those kinds."""
 
 
 @ls_app.command(
@@ -152,7 +152,7 @@ def ls(
     for kind in {kind for kind, name in targets if not name}:
         _check_options(ctx, kind)
     if all(name for _, name in targets):
-        given = {_option(name): is_given(ctx, name) for name in _TAKEN_BY}
+        given = {_option(name): is_given(ctx, name) for name in _KINDS_OF_OPTION}
         warn_ignored(session.flags, given | {"--watch": follow}, _ON_NAMED)
     with session.control() as control:
         call_filter = CallFilter(
@@ -183,7 +183,7 @@ def ls(
             else:
                 list_kind(session, control, kind, selection, is_page=is_page)
 
-        _each(session, targets, show_target)
+        _for_each_target(session, targets, show_target)
 
 
 def _selected(
@@ -198,12 +198,12 @@ def _selected(
 
 def _check_options(ctx: typer.Context, kind: str) -> None:
     """Reject an option that does not apply to a kind, since it would not filter the listing."""
-    for name, accepted in _TAKEN_BY.items():
+    for name, accepted in _KINDS_OF_OPTION.items():
         if kind not in accepted and is_given(ctx, name):
-            known = ", ".join(plural_of(accepted_kind) for accepted_kind in accepted)
+            accepted_plurals = ", ".join(plural_of(accepted_kind) for accepted_kind in accepted)
             raise InvalidInput(
-                f"{_option(name)} is for {known}, not for {plural_of(kind)}",
-                remedy=_INSTEAD.get(name, "use --filter, which works for every kind"),
+                f"{_option(name)} is for {accepted_plurals}, not for {plural_of(kind)}",
+                remedy=_REMEDY_OF_OPTION.get(name, "use --filter, which works for every kind"),
             )
 
 
@@ -212,7 +212,7 @@ def _option(parameter: str) -> str:
     return f"--{other_names.get(parameter, parameter).replace('_', '-')}"
 
 
-def _each(
+def _for_each_target(
     session: Session, targets: list[tuple[str, str]], act: Callable[[str, str], None]
 ) -> None:
     """Call `act` with the kind and name of each target, as `for_each` does."""
@@ -224,7 +224,7 @@ def list_kind(
     session: Session,
     control: Control,
     kind: str,
-    which: Selection | None = None,
+    selection: Selection | None = None,
     *,
     is_page: bool = False,
 ) -> None:
@@ -235,36 +235,36 @@ def list_kind(
     Raises:
         NotFound: it is empty because an object named in its filters does not exist.
     """
-    which = which or Selection()
+    selection = selection or Selection()
     if is_for_programs(session.flags) and not is_page:
-        _list_whole(session, control, kind, which)
+        _list_all_pages(session, control, kind, selection)
         return
-    table = _listing(session, control, kind, which)
+    table = _listing(session, control, kind, selection)
     if not table.rows:
-        _refuse_unknown(control, kind, which)
+        _refuse_unknown(control, kind, selection)
     show_table(table, session.flags)
 
 
-def _refuse_unknown(control: Control, kind: str, which: Selection) -> None:
+def _refuse_unknown(control: Control, kind: str, selection: Selection) -> None:
     from flowctl.output.presenters import empty_listing  # rarely needed
 
-    empty_listing.check(control, kind, which)
+    empty_listing.check(control, kind, selection)
 
 
 def _layouts(session: Session) -> Layouts:
     return layouts_of(toml_source.read(session.settings.paths.config.parent / LAYOUTS))
 
 
-def _list_whole(session: Session, control: Control, kind: str, which: Selection) -> None:
+def _list_all_pages(session: Session, control: Control, kind: str, selection: Selection) -> None:
     flags = session.flags
     listing = f"ls.{plural_of(kind)}"
     layouts = _layouts(session)
     layout = layouts.of(listing)
     sort = flags.sort or ("" if flags.columns else layout.sort)
     if kind == "call":  # the database sorts them
-        which = _with_sort(which, flags.sort or layout.sort)
+        selection = _with_sort(selection, flags.sort or layout.sort)
         sort = ""
-    tables = kinds.whole(control, kind, which)
+    tables = kinds.whole(control, kind, selection)
     if not flags.columns:
         tables = (
             pick_columns(table, layout.columns)
@@ -273,22 +273,24 @@ def _list_whole(session: Session, control: Control, kind: str, which: Selection)
             for table in tables
         )
     flags = replace(flags, sort=sort)
-    show_whole(tables, flags, lambda: _refuse_unknown(control, kind, which))
+    show_whole(tables, flags, lambda: _refuse_unknown(control, kind, selection))
 
 
 def _listing(
-    session: Session, control: Control, kind: str, which: Selection | None = None
+    session: Session, control: Control, kind: str, selection: Selection | None = None
 ) -> Table:
     """Return a page of a listing, in the layout of the command line or of `views.toml`."""
     layouts = _layouts(session)
     listing = f"ls.{plural_of(kind)}"
     flags = session.flags
-    which = which or Selection()
+    selection = selection or Selection()
     if kind == "call":  # calls are paged: sort all of them, not one page
-        which = _with_sort(which, flags.sort or layouts.of(listing).sort)
+        selection = _with_sort(selection, flags.sort or layouts.of(listing).sort)
     results = is_for_programs(flags) or "result" in flags.columns.split(",")
-    is_for_people = not (is_for_programs(flags) or flags.filter or which.trash)
-    table = kinds.page(control, kind, replace(which, results=results, is_for_people=is_for_people))
+    is_for_people = not (is_for_programs(flags) or flags.filter or selection.trash)
+    table = kinds.page(
+        control, kind, replace(selection, results=results, is_for_people=is_for_people)
+    )
     if flags.output is OutputFormat.WIDE or flags.columns:
         return table
     layout = layouts.check_layout(listing, table)
@@ -297,13 +299,13 @@ def _listing(
     return pick_columns(table, layout.columns) if layout.columns else table
 
 
-def _with_sort(which: Selection, sort: str) -> Selection:
-    return replace(which, calls=replace(which.calls, sort=sort))
+def _with_sort(selection: Selection, sort: str) -> Selection:
+    return replace(selection, calls=replace(selection.calls, sort=sort))
 
 
 def _with_statuses(
     session: Session,
-    which: Selection,
+    selection: Selection,
     targets: list[tuple[str, str]],
     names: list[str],
     *,
@@ -314,23 +316,23 @@ def _with_statuses(
     if "run" in listed:
         warn_ignored(session.flags, {"--unfinished": unfinished and bool(names)}, "with --status")
         of_runs = tuple(names or (["open"] if unfinished else []))
-        which = replace(which, run_statuses=of_runs)
+        selection = replace(selection, run_statuses=of_runs)
     if listed == {"run"}:
-        return which
+        return selection
     statuses = _statuses(session, names, unfinished=unfinished)
-    return replace(which, calls=replace(which.calls, status=statuses))
+    return replace(selection, calls=replace(selection.calls, status=statuses))
 
 
 def _statuses(session: Session, names: list[str], *, unfinished: bool) -> tuple[CallStatus, ...]:
-    known = {status.value: status for status in CallStatus}
+    status_by_name = {status.value: status for status in CallStatus}
     for name in names:
-        if name not in known:
-            near = nearest(name, known)
-            hint = f' (did you mean "{near}"?)' if near else ""
+        if name not in status_by_name:
+            nearest_name = nearest(name, status_by_name)
+            hint = f' (did you mean "{nearest_name}"?)' if nearest_name else ""
             raise InvalidInput(
-                f'invalid call status "{name}"{hint}', remedy="one of " + ", ".join(known)
+                f'invalid call status "{name}"{hint}', remedy="one of " + ", ".join(status_by_name)
             )
-    chosen = tuple(known[name] for name in names)
+    chosen = tuple(status_by_name[name] for name in names)
     if not unfinished:
         return chosen
     ended = {f"--status {status}": status not in _UNFINISHED for status in chosen}
@@ -348,12 +350,12 @@ def _show_one(session: Session, control: Control, kind: str, name: str) -> None:
 def _tree(session: Session, control: Control, name: str) -> None:
     from flowctl.services.networks import networks, sockets  # listings do not need them
 
-    whole = networks.topology(control, name)
-    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
-        emit(network_tree.tree(whole, networks.hosts(control, name)))
+    topology = networks.topology(control, name)
+    if not is_for_programs(session.flags):
+        emit(network_tree.tree(topology, networks.hosts(control, name)))
     else:
-        shown = [sockets.as_shown(control, socket) for socket in whole.sockets]
-        show_object("network", flow_views.document_of(whole, shown), session.flags, [name])
+        shown = [sockets.as_shown(control, socket) for socket in topology.sockets]
+        show_object("network", flow_views.document_of(topology, shown), session.flags, [name])
 
 
 @show_app.command(name="show", epilog=("flowctl show task price\nflowctl show agent/host1 -o yaml"))
@@ -374,7 +376,7 @@ def show(ctx: typer.Context, what: Targets) -> None:
                 emit("\n")
             show_sheet(sheet, session.flags)
 
-        _each(session, targets, show_target)
+        _for_each_target(session, targets, show_target)
 
 
 @get_app.command(name="get", epilog=("flowctl get processors\nflowctl get processor price"))
@@ -394,4 +396,4 @@ def get(ctx: typer.Context, what: Targets, follow: Watch = False) -> None:
             else:
                 list_kind(session, control, kind)
 
-        _each(session, targets, show_target)
+        _for_each_target(session, targets, show_target)

@@ -102,8 +102,8 @@ def _selected_ids(
     session: Session, control: Control, tag: Tagged, ran_by: str, limit: int
 ) -> list[str]:
     """Return the newest `limit` runs that the options select, the oldest first."""
-    which = call_selectors.selecting(control, CallFilter(), tag, ran_by)
-    ids = call_selectors.run_ids(control, which, limit + 1)
+    call_filter = call_selectors.selecting(control, CallFilter(), tag, ran_by)
+    ids = call_selectors.run_ids(control, call_filter, limit + 1)
     if len(ids) > limit:
         print_message(session.flags, f"more runs match; these are the newest {limit} (see --limit)")
     return [*reversed(ids[:limit])]
@@ -150,13 +150,13 @@ def _show_folded(
 
 
 def _text(control: Control, run_calls: list[Call], *, ascii_only: bool) -> str:
-    again = replays.of_run(control, run_calls)
+    replayed_calls = replays.of_run(control, run_calls)
     values = queued.large_results(control, run_calls)
     reasons = waits.explain(control, run_calls)
     return trace_text(
         run_calls,
         ascii_only=ascii_only,
-        again=again,
+        again=replayed_calls,
         results=values,
         waits=reasons,
         tags=tags.of_run(control, run_calls[0].run_id),

@@ -288,10 +288,10 @@ def _open_report(session: Session, file: Path, options: dict[str, Any], *, mouse
         # A closed terminal would end the program at once and leave the copy of the report.
         signal.signal(signal.SIGHUP, lambda *_: _discard(report.folder))
         session.settings = report.settings
-        place = f"report {report.about.host} {report.about.created_at:%Y-%m-%d %H:%M} UTC"
+        label = f"report {report.about.host} {report.about.created_at:%Y-%m-%d %H:%M} UTC"
         _open(
             session,
-            options | {"report": place},
+            options | {"report": label},
             mouse=mouse,
             clock=report.clock,
             opener=report.control,

@@ -171,9 +171,9 @@ def _check_rows(flags: Flags, effect: Effect, given: Sequence[Given], command: s
 
 
 def _check_combinations(flags: Flags, given: Sequence[Given], command: str) -> None:
-    own = [one for one in given if not one.is_global]
-    names = {name for one in own for name in one.option.opts}
-    names |= {f"{name} {one.value}" for one in own for name in one.option.opts}
+    command_options = [one for one in given if not one.is_global]
+    names = {name for one in command_options for name in one.option.opts}
+    names |= {f"{name} {one.value}" for one in command_options for name in one.option.opts}
     reasons = {
         option: f"without {' or '.join(needed)}"
         for option, needed in effects.UNUSED_WITHOUT.get(command, {}).items()

@@ -199,8 +199,8 @@ class Results:
         try:
             calls.refuse_failed(answer)
         except CallFailed as error:
-            which = f"input {self._printed}, call {answer.id}"
-            print_message(self._flags, f"failed: {error.message} ({which})")
+            call_label = f"input {self._printed}, call {answer.id}"
+            print_message(self._flags, f"failed: {error.message} ({call_label})")
             return True
         if not (reader.position and is_void(answer)):
             self._print_value(whole_result(control, answer.result or NULL))

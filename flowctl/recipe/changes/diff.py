@@ -136,11 +136,11 @@ def diff_renamed(old: NetworkSpec, new: NetworkSpec, names: Mapping[str, str]) -
     had its name.
     """
     changes = diff(old, new)
-    known = {change.name for change in changes.of("processor")}
+    changed_processors = {change.name for change in changes.of("processor")}
     unchanged = tuple(
         Change(action="update", kind="processor", name=spec.name, before=spec, after=spec)
         for spec in new.processors
-        if spec.name in names.values() and spec.name not in known
+        if spec.name in names.values() and spec.name not in changed_processors
     )
     return structs.replace(changes, changes=(*changes.changes, *unchanged), names=dict(names))
 
@@ -247,9 +247,9 @@ def revert(
 def refuse_stale(names: list[str]) -> None:
     """Raise `Conflict` if objects were changed later than the change that is undone."""
     if names:
-        more = f" and {len(names) - 1} more" if len(names) > 1 else ""
+        others_text = f" and {len(names) - 1} more" if len(names) > 1 else ""
         raise Conflict(
-            f"{names[0]}{more} changed since then, and that would be lost",
+            f"{names[0]}{others_text} changed since then, and that would be lost",
             remedy="undo the later change first: flowctl history",
         )
 

@@ -101,9 +101,12 @@ def specifiers(constraint: str) -> str:
             clauses.append(("==" if operator in ("", "=") else operator) + version)
             continue
         numbers = [int(part) for part in re.findall(r"(?:^|\.)(\d+)", version)]
-        first = next((place for place, number in enumerate(numbers) if number), len(numbers) - 1)
-        place = first if operator == "^" else min(1, len(numbers) - 1)
-        limit = ".".join(map(str, [*numbers[:place], numbers[place] + 1]))
+        first = next(
+            (raised_index for raised_index, number in enumerate(numbers) if number),
+            len(numbers) - 1,
+        )
+        raised_index = first if operator == "^" else min(1, len(numbers) - 1)
+        limit = ".".join(map(str, [*numbers[:raised_index], numbers[raised_index] + 1]))
         clauses.append(f">={version.removesuffix('.*')},<{limit}")
     return ",".join(clauses)
 
@@ -186,7 +189,7 @@ def _settings(table: Table) -> list[object]:
 def _add_import_path(dependencies: Dependencies, folder: str, table: Table, setup: str) -> None:
     tool = dig(table, "tool")
     packages = dig(tool, "setuptools", "packages")
-    places = [
+    declared_folders = [
         dig(tool, "setuptools", "package-dir", ""),
         *(dig(packages, "find", "where") if isinstance(packages, dict) else ()),
         *(package.get("from") for package in dig(tool, "poetry", "packages")),
@@ -196,12 +199,16 @@ def _add_import_path(dependencies: Dependencies, folder: str, table: Table, setu
         *_PACKAGE_DIR.findall(setup),
     ]
     if (
-        not any(places)
+        not any(declared_folders)
         and dependencies.read(posixpath.normpath(f"{folder}/src/__init__.py")) is None
     ):
-        places = ["src"]
+        declared_folders = ["src"]
     dependencies.folders += filter(
-        None, (dependencies.inside(folder, place) for place in (".", *filter(None, places)))
+        None,
+        (
+            dependencies.inside(folder, declared_folder)
+            for declared_folder in (".", *filter(None, declared_folders))
+        ),
     )
 
 
@@ -297,19 +304,23 @@ def _group_requirements(
     dependencies: Dependencies, table: Table, names: Sequence[str]
 ) -> Iterator[str]:
     standard = dig(table, "dependency-groups")
-    known = {str(canonicalize_name(name)): list(members) for name, members in standard.items()}
+    members_by_group = {
+        str(canonicalize_name(name)): list(members) for name, members in standard.items()
+    }
     poetry = dig(table, "tool", "poetry")
     for name, group in dig(poetry, "group").items():
-        members = known.setdefault(canonicalize_name(name), [])
+        members = members_by_group.setdefault(canonicalize_name(name), [])
         members += _of_poetry(dependencies, dig(group, "dependencies"), is_optional=False)
         members += ({"include-group": other} for other in dig(group, "include-groups"))
     if older := dig(poetry, "dev-dependencies"):
-        known.setdefault("dev", []).extend(_of_poetry(dependencies, older, is_optional=False))
+        members_by_group.setdefault("dev", []).extend(
+            _of_poetry(dependencies, older, is_optional=False)
+        )
     if older := dig(table, "tool", "uv", "dev-dependencies"):
-        known.setdefault("dev", []).extend(older)
+        members_by_group.setdefault("dev", []).extend(older)
     pending = list(names)
     for name in pending:
-        for member in select("group", [name], known):
+        for member in select("group", [name], members_by_group):
             if isinstance(member, str):
                 yield member
             elif (other := canonicalize_name(member["include-group"])) not in pending:

@@ -90,8 +90,10 @@ class Draft(Struct, frozen=True, kw_only=True, dict=True):
     @property
     def has_new_code(self) -> bool:
         """Whether it contains typed code that the network does not have."""
-        known = {processor.source.code for processor in self.base.processors}
-        return any(processor.source.code not in {"", *known} for processor in self.spec.processors)
+        stored_code = {processor.source.code for processor in self.base.processors}
+        return any(
+            processor.source.code not in {"", *stored_code} for processor in self.spec.processors
+        )
 
 
 def begin(base: NetworkSpec, revision: int = 0) -> Draft:
@@ -219,14 +221,14 @@ def _merge(
         elif change.kind == "plug" and became is not None:
             # The sockets of a processor that stands for a network are checked when the draft is
             # applied.
-            gone = [
+            missing_ends = [
                 end
                 for end in _own_ends(became)
                 if end not in sockets and processor_of(reference_to(end)) not in users
             ]
-            if gone and is_undo:  # a plug does not return without its sockets
+            if missing_ends and is_undo:  # a plug does not return without its sockets
                 continue
-            clashes += [Difference(kind="socket", name=end, before=end) for end in gone]
+            clashes += [Difference(kind="socket", name=end, before=end) for end in missing_ends]
         after = _with_changed_fields(present, was, became)
         edits.append(structs.replace(change, before=present, after=after))
     if clashes and not is_undo:
@@ -298,11 +300,12 @@ def summarize_counts(changes: Changes) -> str:
 
 def _count_by_kind(changes: Changes, action: Action, participle: str) -> str:
     """Return the number of objects by kind; the sockets of a counted processor belong to it."""
-    whole = {change.name for change in changes.of("processor", action)}
+    processor_names = {change.name for change in changes.of("processor", action)}
     counts = Counter[str](
         change.kind
         for change in changes.changes
-        if change.action == action and not (change.kind == "socket" and change.owner in whole)
+        if change.action == action
+        and not (change.kind == "socket" and change.owner in processor_names)
     )
     kinds = [plural(counts[kind], kind) for kind in TYPES if counts[kind]]
     return f"{', '.join(kinds)} {participle}" if kinds else ""

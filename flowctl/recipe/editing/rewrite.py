@@ -93,7 +93,7 @@ class _Lines:
         """Change the keys of a mapping that differ; its text ends before the line `end`."""
         entries = [entry for entry in table.entries if not entry.merged]
         known = set[str]()
-        column = table.place.column - 1
+        column = table.position.column - 1
         last = end
         for entry, (first, last) in zip(entries, self._ranges(entries, end), strict=True):
             name = current(entry.key, {**old, **new})
@@ -120,7 +120,7 @@ class _Lines:
 
     def _edit_plugs(self, listing: Listing, end: int) -> None:
         """Change the plugs that differ."""
-        column = len(self.lines[listing.items[0].place.line - 1].partition("-")[0])
+        column = len(self.lines[listing.items[0].position.line - 1].partition("-")[0])
         texts = zip(self._target.plugs, recipe_values(self._target).get("plugs", ()), strict=True)
         desired = {plug_name(plug): (plug, text) for plug, text in texts}
         last = end
@@ -142,11 +142,11 @@ class _Lines:
 
         The comments before the next one are left out.
         """
-        starts = [part.place.line - 1 for part in parts]
+        starts = [part.position.line - 1 for part in parts]
         for part, first, limit in zip(parts, starts, [*starts[1:], end], strict=True):
             last = limit
             while last > first + 1 and self._is_outside(
-                self.lines[last - 1], part.place.column - 1
+                self.lines[last - 1], part.position.column - 1
             ):
                 last -= 1
             yield first, last
@@ -165,10 +165,10 @@ class _Lines:
 
     def _keep_comment(self, lines: list[str], entry: KeyValue, first: int, last: int) -> list[str]:
         """Return the new line of a key with the comment that the old one ends with."""
-        if len(lines) > 1 or last - first > 1 or entry.value.place.line != entry.place.line:
+        if len(lines) > 1 or last - first > 1 or entry.value.position.line != entry.position.line:
             return lines
         line = self.lines[first]
-        value = line[entry.value.place.column - 1 :]
+        value = line[entry.value.position.column - 1 :]
         for at, sign in enumerate(value):
             if sign == "#" and value[at - 1].isspace() and _reads_as(value[:at], entry):
                 return [f"{lines[0]}  {value[at:]}"]
@@ -177,7 +177,7 @@ class _Lines:
     def _is_spaced(self, entries: Sequence[KeyValue]) -> bool:
         """Return whether blank lines separate the keys of a mapping."""
         starts = [
-            self._with_comments(entry.place.line - 1, entry.place.column - 1)
+            self._with_comments(entry.position.line - 1, entry.position.column - 1)
             for entry in entries[1:]
         ]
         return any(not self.lines[first - 1].strip() for first in starts)
@@ -193,8 +193,8 @@ def _is_block(entry: KeyValue) -> bool:
         if isinstance(entry.value, Listing)
         else getattr(entry.value, "entries", ())
     )
-    places = [entry.place, *(part.place for part in parts)]
-    return len(places) > 1 and all(one.line < two.line for one, two in pairwise(places))
+    positions = [entry.position, *(part.position for part in parts)]
+    return len(positions) > 1 and all(one.line < two.line for one, two in pairwise(positions))
 
 
 def _are_mappings(*values: Any) -> bool:

@@ -65,10 +65,10 @@ class Comments:
         The comment of a key that the recipe omits moves to the object that it belongs to.
         """
         lines = recipe.splitlines()
-        places = {**dict(places_in(compose(recipe, Notes()))), END: len(lines) + 1}
-        starts = set(places.values())
-        above = _by_line(self._above, places)
-        beside = _by_line(self._beside, places)
+        positions = {**dict(places_in(compose(recipe, Notes()))), END: len(lines) + 1}
+        starts = set(positions.values())
+        above = _by_line(self._above, positions)
+        beside = _by_line(self._beside, positions)
         commented: list[str] = []
         for number, line in enumerate(lines, 1):
             indent = line[: len(line) - len(line.lstrip())]
@@ -82,7 +82,7 @@ class Comments:
                 commented.append(f"{line}  # {'; '.join(beside[number])}")
             else:
                 commented.append(line)
-        commented += [f"# {text}".rstrip() for text in above[places[END]]]
+        commented += [f"# {text}".rstrip() for text in above[positions[END]]]
         return "".join(f"{line}\n" for line in commented)
 
 
@@ -96,18 +96,18 @@ def places_in(node: Node, path: str = "") -> Iterator[tuple[str, int]]:
     if isinstance(node, MappingNode):
         for entry in node.entries:
             inner = f"{path}.{entry.key}" if path else entry.key
-            yield inner, entry.place.line
+            yield inner, entry.position.line
             yield from places_in(entry.value, inner)
     elif isinstance(node, Listing):
         for index, item in enumerate(node.items):
-            yield f"{path}[{index}]", item.place.line
+            yield f"{path}[{index}]", item.position.line
             yield from places_in(item, f"{path}[{index}]")
 
 
-def _by_line(comments: dict[str, list[str]], places: dict[str, int]) -> dict[int, list[str]]:
+def _by_line(comments: dict[str, list[str]], positions: dict[str, int]) -> dict[int, list[str]]:
     texts_by_line = defaultdict[int, list[str]](list)
     for path, texts in comments.items():
-        while path and path not in places:
+        while path and path not in positions:
             path = path[: max(path.rfind("."), path.rfind("["), 0)]
-        texts_by_line[places.get(path, 1)] += texts
+        texts_by_line[positions.get(path, 1)] += texts
     return texts_by_line

@@ -309,9 +309,9 @@ def _socket_value(spec: SocketSpec) -> Any:
 
 def _schema_keys(spec: SocketSpec) -> dict[str, Any]:
     schemas = {name: json.loads(text) for name, text in spec.schemas.items()}
-    whole = {"schema": schemas.pop("")} if "" in schemas else {}
+    input_schema = {"schema": schemas.pop("")} if "" in schemas else {}
     arguments = {name: _OneLineMap({"schema": schema}) for name, schema in schemas.items()}
-    return {**whole, **_unless_empty("arguments", _OneLineMap(arguments))}
+    return {**input_schema, **_unless_empty("arguments", _OneLineMap(arguments))}
 
 
 def _inline_keys(inline: Inline) -> dict[str, Any]:

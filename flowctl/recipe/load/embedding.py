@@ -95,15 +95,15 @@ class OpenSockets:
 
     def find_sockets(self, name: str, aliases: Mapping[str, str]) -> list[str]:
         """Return the open sockets that a name may mean; `aliases` are names that the user chose."""
-        known = dict.fromkeys((*self.entries, *self.exits))
+        open_sockets = dict.fromkeys((*self.entries, *self.exits))
         if name in aliases:
-            return [aliases[name]] if aliases[name] in known else []
-        return [socket for socket in known if short_name_of(socket) == name]
+            return [aliases[name]] if aliases[name] in open_sockets else []
+        return [socket for socket in open_sockets if short_name_of(socket) == name]
 
     def names(self) -> list[str]:
         """Return the names of all open sockets, without their processors."""
-        known = dict.fromkeys((*self.entries, *self.exits))
-        return list(dict.fromkeys(short_name_of(socket) for socket in known))
+        open_sockets = dict.fromkeys((*self.entries, *self.exits))
+        return list(dict.fromkeys(short_name_of(socket) for socket in open_sockets))
 
     def exit_sockets(self, socket: str, kind: PlugKind = PlugKind.RESULT) -> list[str]:
         """Return the sockets at which outcomes of a kind leave, for values that came to `socket`.
@@ -352,8 +352,14 @@ def expand_networks(
     by_placeholder = embedded_networks(spec, networks, notes)
     if notes.problems:
         return spec
-    known = {processor.name: processor for processor in present.processors} if present else {}
-    copies = [copy for embedded in by_placeholder.values() for copy in embedded.processors(known)]
+    present_by_name = (
+        {processor.name: processor for processor in present.processors} if present else {}
+    )
+    copies = [
+        copy
+        for embedded in by_placeholder.values()
+        for copy in embedded.processors(present_by_name)
+    ]
     kept = KeptNames(
         present.plugs if present else (), wait_all_sockets((*spec.processors, *copies))
     )
@@ -466,8 +472,11 @@ def new_crossings(spec: NetworkSpec, networks: Networks, present: NetworkSpec) -
     ways = Ways(present.processors, present.plugs)
     present_crossings = find_crossings(declared_spec(present), networks)
     before = [copied(placeholder, crossing) for placeholder, crossing in present_crossings]
-    known = Counter(key for key in before if key[2] in ways.after([key[1]]))
-    new = Counter(copied(placeholder, crossing) for placeholder, crossing in crossings) - known
+    present_counts = Counter(key for key in before if key[2] in ways.after([key[1]]))
+    new = (
+        Counter(copied(placeholder, crossing) for placeholder, crossing in crossings)
+        - present_counts
+    )
     return [crossing for placeholder, crossing in crossings if copied(placeholder, crossing) in new]
 
 
@@ -583,9 +592,9 @@ def entry(spec: NetworkSpec, name: str) -> tuple[str, tuple[str, ...]] | None:
     candidates = sockets.find_sockets(short_name, aliases) if short_name else sockets.entries
     candidates = [socket for socket in candidates if socket in sockets.entries]
     if len(candidates) != 1:
-        known = ", ".join(socket_name(placeholder.name, alias) for alias in sockets.names())
+        open_names = ", ".join(socket_name(placeholder.name, alias) for alias in sockets.names())
         raise NotFound(
-            "socket", name, remedy=f"open sockets of network {placeholder.network}: {known}"
+            "socket", name, remedy=f"open sockets of network {placeholder.network}: {open_names}"
         )
     return candidates[0], tuple(sockets.exit_sockets(candidates[0]))
 

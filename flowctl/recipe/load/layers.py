@@ -42,7 +42,7 @@ class Layer:
         return name.text if isinstance(name, Scalar) else ""
 
 
-def by_network(places: Iterable[Sequence[Layer]], outside: Outside) -> list[list[Layer]]:
+def by_network(positions: Iterable[Sequence[Layer]], outside: Outside) -> list[list[Layer]]:
     """Return the layers of each network; a place has several layers if it is a folder.
 
     A single file without `network` refines the network of the place before it.
@@ -53,7 +53,7 @@ def by_network(places: Iterable[Sequence[Layer]], outside: Outside) -> list[list
     networks: dict[str, list[Layer]] = {}
     by_written_name: dict[str, str] = {}
     previous: list[str] = []
-    for layers in places:
+    for layers in positions:
         names = []
         for layer in layers:
             name = layer.name(outside)
@@ -71,8 +71,8 @@ def by_network(places: Iterable[Sequence[Layer]], outside: Outside) -> list[list
 
 def _refined(layer: Layer, candidates: Sequence[str]) -> str:
     if candidates[1:]:
-        place = layer.document.place
+        position = layer.document.position
         remedy = f"name the one that this file refines: {', '.join(candidates)}"
-        problem = Problem('"network" is missing', place.line, place.column, remedy=remedy)
+        problem = Problem('"network" is missing', position.line, position.column, remedy=remedy)
         raise RecipeError((problem,), source=layer.source)
     return candidates[0]

@@ -67,7 +67,7 @@ class Removal:
     """A `!reset` that may concern what the import of an application finds."""
 
     path: KeyPath
-    place: Position
+    position: Position
     is_done: bool
     """Whether it has removed something from an earlier document."""
 
@@ -102,7 +102,7 @@ class Merger:
             is_value = isinstance(kind, Plain | Forms) and kind not in (SOCKET, ENV_FILE_LIST)
             if is_value or (isinstance(later, Scalar) and later.text):
                 message = "an empty value does not remove the earlier one"
-                self._notes.add(".".join(path), message, f"write {RESET}", place=later.place)
+                self._notes.add(".".join(path), message, f"write {RESET}", position=later.position)
             return earlier
         if kind is ENV_FILE_LIST and (earlier or later.tag != OVERRIDE):
             earlier, later = earlier and _as_list(earlier), _as_list(later)
@@ -111,8 +111,8 @@ class Merger:
         if isinstance(later, MappingNode):
             return self._mapping(kind, earlier, later, path)
         if isinstance(later, Listing):
-            adds = kind is ENV_FILE_LIST or path == ("plugs",)
-            items = earlier.items if adds and isinstance(earlier, Listing) else ()
+            is_appended = kind is ENV_FILE_LIST or path == ("plugs",)
+            items = earlier.items if is_appended and isinstance(earlier, Listing) else ()
             return replace(later, items=self._items(_item_kind(kind), items, later, path))
         return later
 
@@ -129,11 +129,11 @@ class Merger:
             value = before[name][0].value if name in before else None
             written = after.setdefault(name, [])
             if entry.value.tag == RESET:
-                self._remove((*path, name), entry.place, before, is_done=value is not None)
+                self._remove((*path, name), entry.position, before, is_done=value is not None)
             else:
                 merged = self._merge(_value_kind(kind, name), value, entry.value, (*path, name))
-                place = before[name][0].place if merged is value else entry.place
-                written.append(replace(entry, value=merged, place=place))
+                position = before[name][0].position if merged is value else entry.position
+                written.append(replace(entry, value=merged, position=position))
         if isinstance(kind, RecordKind):
             for name in _displaced(before, after):
                 before.pop(name, None)
@@ -141,14 +141,14 @@ class Merger:
         return replace(later, entries=tuple(entries))
 
     def _remove(
-        self, path: KeyPath, place: Position, known: Collection[str], *, is_done: bool
+        self, path: KeyPath, position: Position, known: Collection[str], *, is_done: bool
     ) -> None:
         is_object = len(path) == 2 or path[2:-1] == ("sockets",)
         if path[0] == "processors" and path[1:] and (is_object or not is_done):
-            self.removals.append(Removal(path, place, is_done))
+            self.removals.append(Removal(path, position, is_done))
         elif not is_done:
             hint = self._notes.hint(path[-1], known)
-            self._notes.add(".".join(path), _NOTHING_TO_REMOVE, hint, place=place)
+            self._notes.add(".".join(path), _NOTHING_TO_REMOVE, hint, position=position)
 
     def _items(
         self, kind: Kind, earlier: Sequence[Node], later: Listing, path: KeyPath
@@ -164,14 +164,14 @@ class Merger:
                 added.append(self._merge(kind, equal, item, (*path, "[]")))
             elif not equal:
                 remedy = "write the item as the earlier file does" if earlier else ""
-                self._notes.add(".".join(path), _NOTHING_TO_REMOVE, remedy, place=item.place)
+                self._notes.add(".".join(path), _NOTHING_TO_REMOVE, remedy, position=item.position)
         return (*kept.values(), *added)
 
     def _names(self, kind: Kind, item: Node) -> list[Hashable]:
         """Return what identifies a plug or a file of variables, the most specific first."""
         values = read(kind, item, "", Notes()) or {}
         if kind is not PLUG:
-            folder = self._folders.get(item.place.source, "")
+            folder = self._folders.get(item.position.source, "")
             path = posixpath.normpath(posixpath.join(folder, values.get("path", "")))
             return [(path, *values.get("shell", ()))] if values else []
         names: list[Hashable] = [values["name"]] if "name" in values else []
@@ -199,7 +199,7 @@ class Merger:
         return replace(node, entries=tuple(entries))
 
     def _rebase_path(self, kind: Kind, node: Scalar) -> Scalar:
-        folder = self._folders.get(node.place.source, self._base)
+        folder = self._folders.get(node.position.source, self._base)
         text = node.text
         if folder == self._base or _is_nothing(node) or not text.strip() or text[0] in "/~":
             return node
@@ -220,17 +220,19 @@ def without_removed(recipe: Values, removals: Sequence[Removal], notes: Notes) -
 
 def _without(values: Any, removal: Removal, level: int, notes: Notes) -> Any:
     name = removal.path[level]
-    known = values if isinstance(values, Mapping) else {}
-    if name not in known:
+    mapping = values if isinstance(values, Mapping) else {}
+    if name not in mapping:
         if not removal.is_done:
             path = ".".join(removal.path)
-            notes.add(path, _NOTHING_TO_REMOVE, notes.hint(name, known), place=removal.place)
+            notes.add(
+                path, _NOTHING_TO_REMOVE, notes.hint(name, mapping), position=removal.position
+            )
         return values
     if removal.path[level + 1 :]:
-        return {**known, name: _without(known[name], removal, level + 1, notes)}
+        return {**mapping, name: _without(mapping[name], removal, level + 1, notes)}
     is_socket = level == 4 and removal.path[2] == "sockets"
-    gone = {name, *(_displaced(known, {name: []}) if is_socket else ())}
-    return {key: value for key, value in known.items() if key not in gone}
+    removed_keys = {name, *(_displaced(mapping, {name: []}) if is_socket else ())}
+    return {key: value for key, value in mapping.items() if key not in removed_keys}
 
 
 def check_refinements(document: Node, notes: Notes) -> None:
@@ -244,7 +246,7 @@ def check_refinements(document: Node, notes: Notes) -> None:
     for entry in processors:
         if entry.key not in defined and (hint := notes.hint(entry.key, defined)):
             message = "no file or application defines this processor with a source"
-            notes.add(f"processors.{entry.key}.source", message, hint, place=entry.place)
+            notes.add(f"processors.{entry.key}.source", message, hint, position=entry.position)
 
 
 def _displaced(before: Collection[str], after: Mapping[str, Sequence[KeyValue]]) -> set[str]:
@@ -301,12 +303,12 @@ def _long_form(kind: Forms, node: Node) -> Node:
     for name, value in values.items():
         inner = _value_kind(kind.long, name)
         written[name] = inner.write(value) if isinstance(inner, Plain) else value
-    return tree_at(written, node.place)
+    return tree_at(written, node.position)
 
 
 def _as_list(node: Node) -> Node:
     if isinstance(node, Scalar) and not _is_nothing(node):
-        return Listing(node.place, (node,), 2, 2)
+        return Listing(node.position, (node,), 2, 2)
     return node
 
 

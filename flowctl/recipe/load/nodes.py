@@ -93,7 +93,7 @@ def schemas(values: Values) -> dict[str, str]:
 
 def check_nodes(processors: Sequence[ProcessorSpec], placed: Placed, notes: Notes) -> None:
     """Report settings that the type of a processor does not allow."""
-    known = {processor.name: processor for processor in processors}
+    processor_by_name = {processor.name: processor for processor in processors}
     check_canvases(processors, placed, notes)
     for processor in processors:
         for socket in processor.sockets:
@@ -101,7 +101,7 @@ def check_nodes(processors: Sequence[ProcessorSpec], placed: Placed, notes: Note
             _check_socket(path, processor, socket, notes)
             _check_webhook(path, processor, socket, notes)
     for path, plug in placed:
-        check_ends(path, plug, known, notes)
+        check_ends(path, plug, processor_by_name, notes)
     streams = {
         socket_name(p.name, socket.name)
         for p in processors

@@ -74,9 +74,9 @@ _LOADER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 TOO_LONG = f"the recipe is longer than {LARGEST:,} characters"
 TOO_MANY = f"the recipe has more than {MOST_NODES:,} keys and values"
 TOO_DEEP = f"nested more than {DEEPEST} levels deep"
-_SPACE = "type a plain space, or put the text into quotes"
+_SPACE_REMEDY = "type a plain space, or put the text into quotes"
 _TEXT_TAGS = frozenset({None, "!", "tag:yaml.org,2002:str"})
-_ODD = re.compile("[^\t\n\r -~\x85\xa0-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
+_FORBIDDEN_CHARACTER = re.compile("[^\t\n\r -~\x85\xa0-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 
 
 @dataclass(frozen=True)
@@ -171,7 +171,7 @@ def parse_layers(
     if is_application:
         documents = [*map(with_socket_names, documents)]
     document, removals = _merge(layers, documents, notes)
-    if layers[1:] and not is_application:
+    if len(layers) > 1 and not is_application:
         check_refinements(document, notes)
     folder = layers[0].folder
     values = with_applications(read_by(RECIPE, document, "", notes), folder, notes, discover)
@@ -186,7 +186,7 @@ def parse_layers(
         raise _error(problems, layers, variables)
     plug_paths = dict(zip(map(plug_name, built.spec.plugs), built.plug_paths, strict=True))
     warnings = variables.warnings(document, [layer.source for layer in layers if layer.text])
-    return Parsed(in_order(built.spec), document, notes.places, plug_paths, tuple(warnings))
+    return Parsed(in_order(built.spec), document, notes.positions, plug_paths, tuple(warnings))
 
 
 def _only_variables(layers: Sequence[Layer]) -> list[MappingNode]:
@@ -203,7 +203,7 @@ def _only_variables(layers: Sequence[Layer]) -> list[MappingNode]:
 def _merge(
     layers: Sequence[Layer], documents: Sequence[MappingNode], notes: Notes
 ) -> tuple[MappingNode, list[Removal]]:
-    if not (layers[1:] or RESET in layers[0].text):
+    if len(layers) == 1 and RESET not in layers[0].text:
         return documents[0], []
     merger = Merger({layer.source: layer.folder for layer in layers}, notes)
     return merger.merge(documents), merger.removals
@@ -215,17 +215,18 @@ def _error(
     """Return the error for problems, in the order of the layers."""
     numbers = {layer.source: number for number, layer in enumerate(layers)}
     texts_by_source = {layer.source for layer in layers if layer.text}
+    has_several = len(layers) > 1
 
     def as_reported(problem: Problem) -> Problem:
         cause = variables.cause(Position(problem.line, problem.column, problem.source))
         if problem.source not in texts_by_source:
             problem = replace(problem, line=0, column=0)
-        source = problem.source if layers[1:] else ""
+        source = problem.source if has_several else ""
         return replace(problem, source=source, remedy=cause or problem.remedy)
 
     ordered = sorted(problems, key=lambda problem: numbers.get(problem.source, len(numbers)))
     return RecipeError(
-        tuple(map(as_reported, ordered if layers[1:] else problems)), source=source_of(layers)
+        tuple(map(as_reported, ordered if has_several else problems)), source=source_of(layers)
     )
 
 
@@ -245,10 +246,10 @@ def is_for_pyfi(node: Node) -> bool:
 
 
 def _for_pyfi(node: Node, source: str) -> Problem:
-    place = next(entry.place for entry in entries_of(node) if entry.key == "network")
+    position = next(entry.position for entry in entries_of(node) if entry.key == "network")
     message = "this file describes a network for PYFI, it is not a recipe"
     remedy = f"convert it: flowctl import {source}"
-    return Problem(message, place.line, place.column, remedy=remedy)
+    return Problem(message, position.line, position.column, remedy=remedy)
 
 
 def read_tree(text: str | bytes, notes: Notes, *, keep_last: bool = False) -> Node | None:
@@ -284,12 +285,14 @@ def _decode(text: str | bytes) -> str:
         raise _Unreadable(TOO_LONG)
     if isinstance(text, bytes):
         text = _text_of(text)
-    if odd := _ODD.search(text):
-        line = text.count("\n", 0, odd.start())
-        column = odd.start() - text.rfind("\n", 0, odd.start()) - 1
-        what = "a NUL" if odd[0] == "\0" else f"the control character U+{ord(odd[0]):04X}"
+    if forbidden := _FORBIDDEN_CHARACTER.search(text):
+        line = text.count("\n", 0, forbidden.start())
+        column = forbidden.start() - text.rfind("\n", 0, forbidden.start()) - 1
+        character = (
+            "a NUL" if forbidden[0] == "\0" else f"the control character U+{ord(forbidden[0]):04X}"
+        )
         raise _Unreadable(
-            f"a recipe is plain text, this one contains {what}", Position(line, column)
+            f"a recipe is plain text, this one contains {character}", Position(line, column)
         )
     return text.removeprefix("\ufeff")
 
@@ -298,8 +301,8 @@ def _text_of(content: bytes) -> str:
     try:
         return texts.decode(content, "FILE")
     except NotText as error:
-        place = Position(error.line - 1, error.column - 1)
-        raise _Unreadable(error.reason, place, error.remedy) from error
+        position = Position(error.line - 1, error.column - 1)
+        raise _Unreadable(error.reason, position, error.remedy) from error
 
 
 def compose(
@@ -324,13 +327,13 @@ def _unreadable(error: yaml.MarkedYAMLError, text: str) -> _Unreadable:
         # YAML has a separate limit, because its scanner is ahead of the events counted here.
         return _Unreadable(TOO_DEEP, mark)
     begun = Position(error.context_mark.line + 1, 1) if error.context_mark else None
-    place = Position(mark.line + 1, mark.column + 1)
-    return _mistaken(explain(str(error.problem), error.context or "", begun, place, text))
+    position = Position(mark.line + 1, mark.column + 1)
+    return _mistaken(explain(str(error.problem), error.context or "", begun, position, text))
 
 
 def _mistaken(mistake: Mistake) -> _Unreadable:
-    line = mistake.place.line - 1
-    column = mistake.place.column - 1
+    line = mistake.position.line - 1
+    column = mistake.position.column - 1
     return _Unreadable(mistake.message, Position(line, column), mistake.remedy)
 
 
@@ -338,13 +341,13 @@ def _single_document(events: Iterator[Any]) -> Iterator[Any]:
     """Yield the events of the document; refuse a second one."""
     documents = 0
     for event in events:
-        if not isinstance(event, _FRAMES):
+        if not isinstance(event, _BOUNDARY_EVENTS):
             yield event
         elif isinstance(event, yaml.DocumentStartEvent) and (documents := documents + 1) > 1:
             raise _Unreadable("a recipe is one document", event.start_mark, "remove the line ---")
 
 
-_FRAMES = (
+_BOUNDARY_EVENTS = (
     yaml.StreamStartEvent,
     yaml.StreamEndEvent,
     yaml.DocumentStartEvent,
@@ -403,7 +406,7 @@ class _Composer:
         _refuse_tag(event)
         if isinstance(event, yaml.ScalarEvent):
             value = resolve(event.value) if _is_plain(event) else event.value
-            return Scalar(self._place(event), event.value, value)
+            return Scalar(self._position(event), event.value, value)
         if isinstance(event, yaml.SequenceStartEvent):
             return self._listing(event, path, level)
         return self._table(event, path, level)
@@ -435,9 +438,9 @@ class _Composer:
         while not isinstance(event := next(self._events), yaml.SequenceEndEvent):
             inner = f"{path}[{len(items)}]"
             if _is_plain(event) and (complaint := blank_after_colon(event.value)):
-                self._notes.add(inner, complaint, _SPACE, place=self._place(event))
+                self._notes.add(inner, complaint, _SPACE_REMEDY, position=self._position(event))
             items.append(self._node(event, inner, level + 1))
-        return Listing(self._place(start), tuple(items), *extent(items))
+        return Listing(self._position(start), tuple(items), *extent(items))
 
     def _table(self, start: Any, path: str, level: int) -> MappingNode:
         entries: dict[str, KeyValue] = {}
@@ -450,27 +453,29 @@ class _Composer:
                 message = f"this key and those above it are longer than {LONGEST_PATH:,} characters"
                 raise _Unreadable(message, event.start_mark, "use shorter keys")
             if _is_plain(event) and (complaint := blank_in_key(key)):
-                self._notes.add(inner, complaint, _SPACE, place=self._place(event))
+                self._notes.add(inner, complaint, _SPACE_REMEDY, position=self._position(event))
             value = self._node(next(self._events), inner, level + 1)
             if key == "<<" and not event.style:
                 merged.append(value)
                 continue
             if key in entries:
-                self._report_duplicate(key, inner, entries[key].place, event)
+                self._report_duplicate(key, inner, entries[key].position, event)
             if key not in entries or self._keep_last:
-                entries[key] = KeyValue(key, self._place(event), value)
+                entries[key] = KeyValue(key, self._position(event), value)
         for entry in _merge_entries(merged):
             entries.setdefault(entry.key, structs.replace(entry, merged=True))
         size, depth = extent([entry.value for entry in entries.values()])
-        return MappingNode(self._place(start), tuple(entries.values()), size + len(entries), depth)
+        return MappingNode(
+            self._position(start), tuple(entries.values()), size + len(entries), depth
+        )
 
     def _report_duplicate(self, key: str, path: str, first: Position, event: Any) -> None:
         remedy = f"the first is in line {first.line}"
         if self._keep_last:
             remedy += "; the last is used"
-        self._notes.add(path, f'duplicate key "{key}"', remedy, place=self._place(event))
+        self._notes.add(path, f'duplicate key "{key}"', remedy, position=self._position(event))
 
-    def _place(self, event: Any) -> Position:
+    def _position(self, event: Any) -> Position:
         mark = event.start_mark
         return Position(mark.line + 1, mark.column + 1, self._source)
 
@@ -481,9 +486,9 @@ def _merge_entries(nodes: list[Node]) -> Iterator[KeyValue]:
         tables = node.items if isinstance(node, Listing) else (node,)
         for table in tables:
             if not isinstance(table, MappingNode):
-                place = table.place
+                position = table.position
                 raise _Unreadable(
-                    "<< accepts only mappings", Position(place.line - 1, place.column - 1)
+                    "<< accepts only mappings", Position(position.line - 1, position.column - 1)
                 )
             yield from table.entries
 

@@ -78,7 +78,7 @@ def _refuse_ambiguous(node: Node, path: str, notes: Notes) -> None:
             _refuse_ambiguous(entry.value, _child_path(path, entry.key), notes)
     elif is_ambiguous(node):
         remedy = f'write {json_text(node.value)}, or "{node.text}" with quotes'
-        notes.add(path, f"{node.text} is a number or a text", remedy, place=node.place)
+        notes.add(path, f"{node.text} is a number or a text", remedy, position=node.position)
 
 
 def _read_plain(kind: Plain, node: Node, path: str, notes: Notes) -> Any:
@@ -91,7 +91,7 @@ def _read_plain(kind: Plain, node: Node, path: str, notes: Notes) -> Any:
         # A message such as "not a duration" is less precise than `expects`.
         message = "" if why.startswith("not a ") else why
         mismatch = f"expected {kind.expects}, found {name_of(node)}"
-        notes.add(path, message or mismatch, _suggest_spelling(kind, node), place=node.place)
+        notes.add(path, message or mismatch, _suggest_spelling(kind, node), position=node.position)
         return None
 
 
@@ -101,7 +101,7 @@ def _suggest_spelling(kind: Plain, node: Node) -> str:
         return ""
     word = unicodedata.normalize("NFKC", node.text)
     try:
-        kind.convert(Scalar(node.place, word, resolve(word)))
+        kind.convert(Scalar(node.position, word, resolve(word)))
     except ValueError:
         return ""
     return f"write {word} without quotes" if word == node.text else f'did you mean "{word}"?'
@@ -111,7 +111,7 @@ def _read_list(kind: ListOf, node: Node, path: str, notes: Notes) -> tuple[Any, 
     if _is_nothing(node):
         return ()
     if not isinstance(node, Listing):
-        notes.add(path, f"expected a list, found {name_of(node)}", place=node.place)
+        notes.add(path, f"expected a list, found {name_of(node)}", position=node.position)
         return None
     return tuple(_read_items(kind, node, path, notes))
 
@@ -119,7 +119,7 @@ def _read_list(kind: ListOf, node: Node, path: str, notes: Notes) -> tuple[Any, 
 def _read_items(kind: ListOf, node: Listing, path: str, notes: Notes) -> Iterator[Any]:
     for index, item in enumerate(node.items):
         inner = f"{path}[{index}]"
-        notes.mark(inner, item.place)
+        notes.mark(inner, item.position)
         yield read(kind.item, item, inner, notes)
 
 
@@ -127,13 +127,13 @@ def _read_map(kind: MapOf, node: Node, path: str, notes: Notes) -> dict[str, Any
     if _is_nothing(node):
         return {}
     if not isinstance(node, MappingNode):
-        notes.add(path, f"expected a mapping, found {name_of(node)}", place=node.place)
+        notes.add(path, f"expected a mapping, found {name_of(node)}", position=node.position)
         return None
     values = {}
     for entry in node.entries:
         inner = _child_path(path, entry.key)
-        notes.mark(inner, entry.place)
-        key = _read_plain(kind.key, Scalar(entry.place, entry.key, entry.key), inner, notes)
+        notes.mark(inner, entry.position)
+        key = _read_plain(kind.key, Scalar(entry.position, entry.key, entry.key), inner, notes)
         value = read(kind.value, entry.value, inner, notes)
         # An invalid name still counts as defined, so that references to it are not reported as
         # well.
@@ -145,9 +145,9 @@ def _read_map(kind: MapOf, node: Node, path: str, notes: Notes) -> dict[str, Any
 
 def _read_record(kind: RecordKind, node: Node, path: str, notes: Notes) -> dict[str, Any] | None:
     if _is_nothing(node):
-        node = MappingNode(node.place, (), 1, 1)
+        node = MappingNode(node.position, (), 1, 1)
     if not isinstance(node, MappingNode):
-        notes.add(path, f"expected a mapping, found {name_of(node)}", place=node.place)
+        notes.add(path, f"expected a mapping, found {name_of(node)}", position=node.position)
         return None
     values = _read_keys(kind, node, path, notes)
     for key in kind.keys:
@@ -156,7 +156,7 @@ def _read_record(kind: RecordKind, node: Node, path: str, notes: Notes) -> dict[
                 path,
                 f'"{key.name}" is missing',
                 _help_as_remedy(key),
-                place=_root_place(path, node),
+                position=_root_position(path, node),
             )
     return {name: value for name, value in values.items() if value is not None}
 
@@ -181,7 +181,9 @@ def _read_keys(kind: RecordKind, node: MappingNode, path: str, notes: Notes) -> 
 def _refuse_both(key: Key, first: KeyValue, second: KeyValue, path: str, notes: Notes) -> None:
     """Report a key that is written under its older name too, with another value."""
     message = f'"{first.key}" and "{second.key}" are the same key and have different values'
-    notes.add(_child_path(path, key.name), message, f'write only "{key.name}"', place=second.place)
+    notes.add(
+        _child_path(path, key.name), message, f'write only "{key.name}"', position=second.position
+    )
 
 
 def _find_key(kind: RecordKind, entry: KeyValue, path: str, notes: Notes) -> Key | None:
@@ -190,13 +192,13 @@ def _find_key(kind: RecordKind, entry: KeyValue, path: str, notes: Notes) -> Key
         names = [key.name for key in kind.keys]
         hint = meaning_of(kind, entry.key) or notes.hint(entry.key, names)
         message = f'unknown key "{entry.key}"'
-        notes.add(_child_path(path, entry.key), message, hint, place=entry.place)
+        notes.add(_child_path(path, entry.key), message, hint, position=entry.position)
     return key
 
 
 def _read_key(key: Key, entry: KeyValue, path: str, notes: Notes) -> Any:
     inner = _child_path(path, key.name)
-    notes.mark(inner, entry.place)
+    notes.mark(inner, entry.position)
     if _is_nothing(entry.value) and not isinstance(key.kind, Anything):
         if key.required:
             notes.add(inner, "expected a value, found nothing", _help_as_remedy(key))
@@ -209,7 +211,7 @@ def _read_variant(kind: Variants, node: Node, path: str, notes: Notes) -> dict[s
         shapes = ", ".join(name for name, _ in kind.records)
         actual = name_of(node)
         notes.add(
-            path, f"expected a mapping with one of {shapes}; found {actual}", place=node.place
+            path, f"expected a mapping with one of {shapes}; found {actual}", position=node.position
         )
         return None
     keys = {entry.key for entry in node.entries}
@@ -218,7 +220,10 @@ def _read_variant(kind: Variants, node: Node, path: str, notes: Notes) -> dict[s
             return _read_record(record, node, path, notes)
     shapes = ", ".join(name for name, _ in kind.records)
     notes.add(
-        path, f"cannot determine {kind.title}", f"one of {shapes}", place=_root_place(path, node)
+        path,
+        f"cannot determine {kind.title}",
+        f"one of {shapes}",
+        position=_root_position(path, node),
     )
     return None
 
@@ -241,9 +246,9 @@ def _help_as_remedy(key: Key) -> str:
     return key.doc[0].lower() + key.doc[1:].rstrip(".")
 
 
-def _root_place(path: str, node: Node) -> Any:
+def _root_position(path: str, node: Node) -> Any:
     """Return the position of the root; for other nodes that of their key is used."""
-    return None if path else node.place
+    return None if path else node.position
 
 
 def plain_value(node: Node) -> Any:

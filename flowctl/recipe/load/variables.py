@@ -76,28 +76,28 @@ class Variables:
         )
         if self._left < 0:
             message = f"they insert more than {_MOST_INSERTED:,} characters"
-            self._notes.add("variables", message, place=(self._table or document).place)
+            self._notes.add("variables", message, position=(self._table or document).position)
         return replace(document, entries=entries)
 
     def warnings(self, document: Node, files: Collection[str]) -> list[str]:
         """Return a sentence for each undefined variable that `files` put into a document."""
-        places: dict[str, Position] = {}
+        positions: dict[str, Position] = {}
         for path, scalar in scalars_in(document) if self._undefined else ():
             is_exempt = path.startswith("variables.") or _IN_PROGRAMS.fullmatch(path)
-            if scalar.place.source in files and not is_exempt:
-                for reference in self._undefined.get(scalar.place, ()):
-                    places.setdefault(reference, scalar.place)
+            if scalar.position.source in files and not is_exempt:
+                for reference in self._undefined.get(scalar.position, ()):
+                    positions.setdefault(reference, scalar.position)
         sentences = [
-            f"{place.source}:{place.line}: {self._explain(reference)}"
-            for reference, place in list(places.items())[:_MOST_WARNINGS]
+            f"{position.source}:{position.line}: {self._explain(reference)}"
+            for reference, position in list(positions.items())[:_MOST_WARNINGS]
         ]
-        if len(places) > _MOST_WARNINGS:
-            sentences.append(f"{len(places) - _MOST_WARNINGS:,} more variables are not defined")
+        if len(positions) > _MOST_WARNINGS:
+            sentences.append(f"{len(positions) - _MOST_WARNINGS:,} more variables are not defined")
         return sentences
 
-    def cause(self, place: Position) -> str:
+    def cause(self, position: Position) -> str:
         """Return the undefined variable that may make the value at a position invalid, in words."""
-        return next(map(self._explain, self._undefined.get(place, ())), "")
+        return next(map(self._explain, self._undefined.get(position, ())), "")
 
     def _explain(self, reference: str) -> str:
         if of_shells := _OF_SHELLS.fullmatch(reference):
@@ -144,9 +144,9 @@ class Variables:
         entry = self._declared[name]
 
         def is_later(other: KeyValue) -> bool:
-            is_above = astuple(other.place) < astuple(entry.place) and not other.merged
+            is_above = astuple(other.position) < astuple(entry.position) and not other.merged
             is_after = self._numbers[other.key] >= self._numbers[name] and not is_above
-            return other.place.source == entry.place.source and is_after
+            return other.position.source == entry.position.source and is_after
 
         return [
             used
@@ -164,7 +164,7 @@ class Variables:
 
     def _refuse(self, entry: KeyValue, message: str, remedy: str = "") -> None:
         self.are_complete = False
-        self._notes.add(f"variables.{entry.key}", message, remedy, place=entry.place)
+        self._notes.add(f"variables.{entry.key}", message, remedy, position=entry.position)
 
     def _expand(self, node: Node) -> Node:
         if isinstance(node, Listing):
@@ -178,7 +178,7 @@ class Variables:
         """Insert values; the variable `own` may stand for its own reference, without a warning."""
         if "${" not in node.text:
             return node
-        self._undefined[node.place] = list(dict.fromkeys(self._left_in(node, values, own)))
+        self._undefined[node.position] = list(dict.fromkeys(self._left_in(node, values, own)))
 
         def insert(match: re.Match[str]) -> str:
             self._outside.known.add(match[1])
@@ -189,13 +189,17 @@ class Variables:
 
         if (text := _REFERENCE.sub(insert, node.text)) == node.text:
             return node
-        whole = _REFERENCE.fullmatch(node.text)  # then a number stays a number
-        return replace(node, text=text, value=values[whole[1]].value if whole and text else text)
+        sole_reference = _REFERENCE.fullmatch(node.text)  # then a number stays a number
+        return replace(
+            node,
+            text=text,
+            value=values[sole_reference[1]].value if sole_reference and text else text,
+        )
 
     def _left_in(self, node: Scalar, values: Mapping[str, Scalar], own: str) -> Iterator[str]:
         for name in dict.fromkeys(_REFERENCE.findall(node.text)):
             if name in values:
-                yield from self._undefined.get(values[name].place, ())[:_MOST_WARNINGS]
+                yield from self._undefined.get(values[name].position, ())[:_MOST_WARNINGS]
             elif name != own or node.text != f"${{{own}}}":
                 yield f"${{{name}}}"
         yield from (match[0] for match in _OF_SHELLS.finditer(node.text))

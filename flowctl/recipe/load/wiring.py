@@ -32,22 +32,24 @@ Placed = Sequence[tuple[str, PlugSpec]]
 """Plugs with their paths in the recipe."""
 
 
-def check_wiring(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
+def check_wiring(spec: NetworkSpec, plugs_with_paths: Placed, notes: Notes) -> None:
     """Report invalid plugs."""
     sockets: dict[str, None] = {
         socket_name(p.name, s.name): None for p in spec.processors for s in p.sockets
     }
     # `embedding` checks the sockets of other networks, and the ways through them.
     networks = {processor.name for processor in spec.processors if processor.network}
-    ends = (end for _, plug in placed for end in (plug.source, plug.target, plug.gather))
+    ends = (end for _, plug in plugs_with_paths for end in (plug.source, plug.target, plug.gather))
     sockets |= {end: None for end in ends if processor_of(end) in networks}
-    whole = [(path, plug) for path, plug in placed if _has_ends(path, plug, sockets, notes)]
-    _check_repeats(whole, notes)
-    _check_queues(spec, placed, notes)
+    complete_plugs = [
+        (path, plug) for path, plug in plugs_with_paths if _has_ends(path, plug, sockets, notes)
+    ]
+    _check_repeats(complete_plugs, notes)
+    _check_queues(spec, plugs_with_paths, notes)
     if not networks:
-        _check_gathers(spec, whole, sockets, notes)
-    _check_cycles(whole, notes)
-    _check_waits(spec, whole, notes)
+        _check_gathers(spec, complete_plugs, sockets, notes)
+    _check_cycles(complete_plugs, notes)
+    _check_waits(spec, complete_plugs, notes)
 
 
 def _check_waits(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
@@ -75,8 +77,8 @@ def _check_delay(path: str, plug: PlugSpec, notes: Notes) -> None:
     if delay.timezone != "UTC" and not delay.until:
         notes.add(f"{path}.timezone", "timezone needs until", "add until, or remove timezone")
     if delay.until and (plug.gather or leaves_network(plug)):
-        which = "that gathers" if plug.gather else "into another network"
-        message = f"a plug {which} cannot delay until a time in the value"
+        plug_description = "that gathers" if plug.gather else "into another network"
+        message = f"a plug {plug_description} cannot delay until a time in the value"
         notes.add(f"{path}.until", message, "put the delay on the plug before or after it")
 
 
@@ -133,8 +135,10 @@ def _check_repeats(placed: Placed, notes: Notes) -> None:
         is_distinct = plug.name and not {"", plug.name} & others.keys()
         if others and not is_distinct:
             first = others.get(plug.name) or next(iter(others.values()))
-            what = f"{plug.source} -> {plug.target}" + (plug.argument and f".{plug.argument}")
-            notes.add(path, f"the plug {what} is a duplicate of {first}", "remove one of them")
+            connection = f"{plug.source} -> {plug.target}" + (plug.argument and f".{plug.argument}")
+            notes.add(
+                path, f"the plug {connection} is a duplicate of {first}", "remove one of them"
+            )
         others.setdefault(plug.name, path)
 
 

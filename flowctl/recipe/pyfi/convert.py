@@ -110,13 +110,13 @@ def _validate(values: Values, draft: ConversionDraft, notes: Notes, source: str)
     check(built.spec, recipe_notes, plug_paths=built.plug_paths)
     if not recipe_notes.problems:
         return built.spec
-    known = len(notes.problems)
+    earlier_problems = len(notes.problems)
     for problem in recipe_notes.problems:
         path = problem.path
         while path and path not in draft.origins:
             path = path[: max(path.rfind("."), path.rfind("["), 0)]
         notes.add(draft.origins.get(path, "network"), problem.message, problem.remedy)
-    raise RecipeError(tuple(notes.problems[known:]), source=source)
+    raise RecipeError(tuple(notes.problems[earlier_problems:]), source=source)
 
 
 def _read_plugs(draft: ConversionDraft, network: Section) -> list[Values]:
@@ -178,9 +178,9 @@ def _obstacle(draft: ConversionDraft, section: Section, plug: Values) -> str:
     """Return why a recipe cannot have a plug; empty if it can."""
     if not section.flag("enabled", default=True):
         return "disabled"
-    known = set(draft.sockets.values())
+    converted_sockets = set(draft.sockets.values())
     for key in ("from", "to"):
-        if plug[key] not in known:
+        if plug[key] not in converted_sockets:
             return f'there is no socket "{plug[key]}"'
     argument = plug.get("argument")
     if argument and (function := draft.function(plug["to"])) and argument not in function.names():

@@ -27,7 +27,7 @@ class Section:
         elif node is not None and not _is_empty(node):
             notes.add(path, f"expected a mapping, found {name_of(node)}", "it was ignored")
         for entry in self._unread.values():
-            notes.mark(self._inner(entry.key), entry.place)
+            notes.mark(self._inner(entry.key), entry.position)
 
     def values(self) -> dict[str, Any]:
         """Return everything in the mapping except the concurrency, as plain values."""
@@ -68,7 +68,7 @@ class Section:
         """
         node = self._take(key)
         if short and isinstance(node, Scalar):
-            node = MappingNode(node.place, (KeyValue(short, node.place, node),), 3, 2)
+            node = MappingNode(node.position, (KeyValue(short, node.position, node),), 3, 2)
         return Section(node, self._inner(key), self._notes)
 
     def sections(self, key: str) -> Iterator[tuple[str, Section]]:

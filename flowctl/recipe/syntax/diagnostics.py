@@ -27,23 +27,23 @@ class Notes:
         self._places: dict[str, Position] = {}
         self._left_out = 0
 
-    def mark(self, path: str, place: Position) -> None:
+    def mark(self, path: str, position: Position) -> None:
         """Record the position of a path."""
-        self._places[path] = place
+        self._places[path] = position
 
     @property
-    def places(self) -> Mapping[str, Position]:
+    def positions(self) -> Mapping[str, Position]:
         """The positions of all paths."""
         return self._places
 
     def add(
-        self, path: str, message: str, remedy: str = "", *, place: Position | None = None
+        self, path: str, message: str, remedy: str = "", *, position: Position | None = None
     ) -> None:
         """Report a problem at a path."""
         if len(self.problems) >= _MOST:
             self._left_out += 1
             return
-        at = place or self._place(path) or Position(0, 0)
+        at = position or self._position(path) or Position(0, 0)
         self.problems.append(Problem(message, at.line, at.column, path, remedy, at.source))
 
     def has(self, path: str) -> bool:
@@ -74,7 +74,7 @@ class Notes:
         rest = [Problem(f"and {self._left_out:,} more problems")] if self._left_out else []
         return (*ordered, *rest)
 
-    def _place(self, path: str) -> Position | None:
+    def _position(self, path: str) -> Position | None:
         while path and path not in self._places:
             path = path[: max(path.rfind("."), path.rfind("["), 0)]
         return self._places.get(path)

@@ -48,7 +48,7 @@ class Position(Struct, frozen=True, gc=False):
 class Scalar(Struct, frozen=True, gc=False):
     """A single value."""
 
-    place: Position
+    position: Position
     text: str
     value: Value
     size: int = 1
@@ -59,7 +59,7 @@ class Scalar(Struct, frozen=True, gc=False):
 class Listing(Struct, frozen=True):
     """A list. `size` counts nodes with every alias expanded, `depth` counts levels."""
 
-    place: Position
+    position: Position
     items: tuple[Node, ...]
     size: int
     depth: int
@@ -70,7 +70,7 @@ class KeyValue(Struct, frozen=True):
     """A key of a table and its value."""
 
     key: str
-    place: Position
+    position: Position
     value: Node
     merged: bool = False
     """Whether it was merged with `<<`; keys of the table itself take precedence."""
@@ -79,7 +79,7 @@ class KeyValue(Struct, frozen=True):
 class MappingNode(Struct, frozen=True):
     """A mapping. Its keys are text and unique."""
 
-    place: Position
+    position: Position
     entries: tuple[KeyValue, ...]
     size: int
     depth: int
@@ -161,20 +161,21 @@ def tree_of(value: Any, source: str = "") -> Node:
     return _node(value, (Position(line, 1, source) for line in count(1)))
 
 
-def tree_at(value: Any, place: Position) -> Node:
+def tree_at(value: Any, position: Position) -> Node:
     """Return plain values as a tree whose nodes all have one position."""
-    return _node(value, repeat(place))
+    return _node(value, repeat(position))
 
 
-def _node(value: Any, places: Iterator[Position]) -> Node:
-    place = next(places)
+def _node(value: Any, positions: Iterator[Position]) -> Node:
+    position = next(positions)
     if isinstance(value, Mapping):
         entries = tuple(
-            KeyValue(str(key), next(places), _node(inner, places)) for key, inner in value.items()
+            KeyValue(str(key), next(positions), _node(inner, positions))
+            for key, inner in value.items()
         )
         size, depth = extent([entry.value for entry in entries])
-        return MappingNode(place, entries, size + len(entries), depth)
+        return MappingNode(position, entries, size + len(entries), depth)
     if isinstance(value, list | tuple):
-        items = tuple(_node(inner, places) for inner in value)
-        return Listing(place, items, *extent([*items]))
-    return Scalar(place, value if isinstance(value, str) else json.dumps(value), value)
+        items = tuple(_node(inner, positions) for inner in value)
+        return Listing(position, items, *extent([*items]))
+    return Scalar(position, value if isinstance(value, str) else json.dumps(value), value)

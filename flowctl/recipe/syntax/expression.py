@@ -58,8 +58,8 @@ def read(text: str, *, has_short_names: bool = False) -> Node:
     try:
         program = _read_node(ast.parse(quoted, mode="eval").body)
     except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
-        place = getattr(error, "offset", None)
-        where = f", at character {place - sum(at < place for at in quotes)}" if place else ""
+        offset = getattr(error, "offset", None)
+        where = f", at character {offset - sum(at < offset for at in quotes)}" if offset else ""
         message = getattr(error, "msg", None) or str(error)
         raise InvalidInput(f"invalid canvas: {message}{where}", remedy=_REMEDY) from error
     for _, node in () if has_short_names else nodes(program):

@@ -24,7 +24,7 @@ class Mistake(NamedTuple):
     """A problem with its position and remedy."""
 
     message: str
-    place: Position
+    position: Position
     remedy: str = ""
 
 
@@ -48,30 +48,30 @@ def misplaced_blank(text: str, first: int = 1, last: int | None = None) -> Mista
     """Find such a character in the syntax of some lines."""
     for number, line in enumerate(text.splitlines()[first - 1 : last], first):
         if match := _AFTER_COLON.match(line) or _INDENT.match(line):
-            place = Position(number, match.start(1) + 1)
-            return Mistake(_blank_message(match[1]), place, "type a plain space")
+            position = Position(number, match.start(1) + 1)
+            return Mistake(_blank_message(match[1]), position, "type a plain space")
     return None
 
 
 def explain(
-    problem: str, context: str, begun: Position | None, place: Position, text: str
+    problem: str, context: str, begun: Position | None, position: Position, text: str
 ) -> Mistake:
     """Return the explanation of an error of the YAML library; its context starts at `begun`."""
     lines = text.splitlines()
-    line = lines[place.line - 1] if place.line <= len(lines) else ""
+    line = lines[position.line - 1] if position.line <= len(lines) else ""
     if line.lstrip().startswith("```"):
         return Mistake(
-            "a Markdown fence is not YAML", place, "remove the lines that begin with ```"
+            "a Markdown fence is not YAML", position, "remove the lines that begin with ```"
         )
     if "\t" in line[: len(line) - len(line.lstrip())] or "'\\t'" in problem:
-        return Mistake("tabs cannot be used for indentation", place, "use spaces")
+        return Mistake("tabs cannot be used for indentation", position, "use spaces")
     # YAML reads the text after such a character as a continuation, until a line is invalid.
-    if mistake := misplaced_blank(text, max(1, place.line - _BEFORE), place.line):
+    if mistake := misplaced_blank(text, max(1, position.line - _BEFORE), position.line):
         return mistake
-    if context and begun and begun.line != place.line:
+    if context and begun and begun.line != position.line:
         context += f" that begins in line {begun.line}"
     remedy = "" if "quoted" in context else "quote texts that hold : # { } [ ] , & * ! | > % @"
-    return Mistake(f"not YAML: {problem}{context and ' '}{context}", place, remedy)
+    return Mistake(f"not YAML: {problem}{context and ' '}{context}", position, remedy)
 
 
 def _blank_message(blank: str) -> str:

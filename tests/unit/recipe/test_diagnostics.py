@@ -17,7 +17,7 @@ def test_path_without_a_location_uses_that_of_its_parent() -> None:
 def test_problems_come_in_the_order_of_the_text_and_once() -> None:
     notes = Notes()
     for line in (3, 1, 3):
-        notes.add("x", "wrong", place=Position(line, 1))
+        notes.add("x", "wrong", position=Position(line, 1))
     assert [p.line for p in notes.in_order()] == [1, 3]
 
 
@@ -31,7 +31,7 @@ def test_nearest_name_is_suggested_or_else_all_names() -> None:
 def test_very_invalid_recipe_gets_no_suggestions_and_limited_errors() -> None:
     notes = Notes()
     for _ in range(1001):
-        notes.add("x", "wrong", place=Position(1, 1))
+        notes.add("x", "wrong", position=Position(1, 1))
     assert notes.near("cpu", ["cpus"]) == ""
     assert notes.in_order()[-1].message == "and 1 more problems"
 

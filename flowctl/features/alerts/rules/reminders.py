@@ -2,10 +2,9 @@
 
 They are reminded when dead letters or failed runs were added, and once a day.
 
-A *channel* receives the messages about alerts, for example by e-mail. The `value` of an alert about
-dead letters is the number that channels last received, or a lower one since. A higher reading
-causes a reminder, after a pause that grows: after a reminder at the age of 5 minutes, the next
-comes at 10 minutes at the earliest.
+The `value` of an alert about dead letters is the number that channels last received, or a lower one
+since. A higher reading causes a reminder, after a pause that grows: after a reminder at the age of
+5 minutes, the next comes at 10 minutes at the earliest.
 """
 
 from __future__ import annotations

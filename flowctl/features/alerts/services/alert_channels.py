@@ -1,6 +1,6 @@
 """The built-in adaptors for alerts: e-mail, Slack-compatible webhooks, and sockets.
 
-Each is a *channel*, which is configured by a URL; `channel_sources.py` finds them.
+Each such channel is configured by a URL; `channel_sources.py` finds the URLs.
 `features/monitoring/jobs/event_adaptors.py` groups the changes of alerts into messages, and repeats
 a `send` that raises an error.
 """

@@ -1,8 +1,7 @@
 """Raised alerts, their changes, the channels and the alert rules, shared by all schedulers.
 
-A *channel* receives messages about alerts. A *change* is an event with a whole alert that was
-raised or cleared, or is due for a reminder. Its `object` is empty if it is for all channels, and
-otherwise the name of one.
+Each time that an alert is raised, cleared or due for a reminder, an event stores the whole alert.
+The `object` of that event is the name of the channel to notify, or empty for all channels.
 
 `term` numbers the time for which one scheduler leads. `check_term` refuses the writes of a former
 leader, and locks the leader's lease. So changes become visible in the order of their IDs.

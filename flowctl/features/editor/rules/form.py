@@ -4,9 +4,9 @@ A form shows one mapping of a recipe, which its path names: `()` is the network,
 `("processors", "price")` a processor, and `("processors", "price", "retry")` its retries. Plugs
 have their names instead of numbers.
 
-The *grammar* is the tree of `Key`s with the `Kind` of each value (`recipe/syntax/kinds.py`). A
-change is a `Setting`: it is put into the network's recipe (`form_document.py`), which is then read
-like a file, so forms and files have the same checks. `views/form.py` shows the fields.
+The grammar is the tree of `Key`s with the `Kind` of each value (`recipe/syntax/kinds.py`). A change
+is a `Setting`: it is put into the network's recipe (`form_document.py`), which is then read like a
+file, so forms and files have the same checks. `views/form.py` shows the fields.
 """
 
 from __future__ import annotations
@@ -205,9 +205,10 @@ def is_about(error: RecipeError, setting: Setting) -> bool:
     if is_object or setting.value == {}:  # which get their settings one by one
         return False
     own_path = ".".join(("plugs", *path[2:]) if path[0] == "plugs" else path)
-    places = [re.sub(r"^plugs\[\d+\]", "plugs", problem.path) for problem in error.problems]
+    problem_paths = [re.sub(r"^plugs\[\d+\]", "plugs", problem.path) for problem in error.problems]
     return any(
-        not place or f"{place}.".startswith((f"{own_path}.", f"{own_path}[")) for place in places
+        not problem_path or f"{problem_path}.".startswith((f"{own_path}.", f"{own_path}["))
+        for problem_path in problem_paths
     )
 
 
@@ -241,8 +242,8 @@ def follow_path(path: Path, before: NetworkSpec, after: NetworkSpec) -> Path:
     names = [plug_name(plug) for plug in after.plugs]
     if path[:1] != ("plugs",) or not path[1:] or path[1] in names:
         return path
-    known = {plug_name(plug) for plug in before.plugs}
-    new = next((name for name in names if name not in known), path[1])
+    earlier_names = {plug_name(plug) for plug in before.plugs}
+    new = next((name for name in names if name not in earlier_names), path[1])
     return ("plugs", new, *path[2:])
 
 

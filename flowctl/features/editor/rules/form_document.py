@@ -3,7 +3,7 @@
 The tree is walked together with the kinds of its values (`recipe/syntax/kinds.py`): a `RecordKind`
 has fixed keys, a `MapOf` keys that the author chooses, `Variants` is one of several records, and
 `Forms` has a short and a long spelling. A value in its short form is expanded before a part of it
-is replaced. A *user* here is the system user in `run_as`.
+is replaced.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The text of a value in a form: what a recipe contains after the key.
 
 Lists and mappings need no brackets: `min: 1, max: 4` is a mapping. The `Kind` of the value
-(`recipe/syntax/kinds.py`) decides how a text is read. `Forms` is a kind with two spellings: a
-*short* one, which is a single value, and a *long* one, which is a list or a mapping.
+(`recipe/syntax/kinds.py`) decides how a text is read. `Forms` is a kind with two spellings:
+`Forms.short` is a single value, and `Forms.long` a list or a mapping.
 """
 
 from __future__ import annotations

@@ -1,6 +1,5 @@
-"""The list of what can be added to a draft: a processor, a library entry, or another network.
+"""The list of what can be added to a `Draft`: a processor, a library entry, or another network.
 
-A *draft* is a network with edits that are not applied yet (`recipe/editing/draft.py`).
 `NetworkEditor.attempt` runs an edit, unless changes are disabled, and shows its errors.
 """
 
@@ -109,19 +108,26 @@ class AddMenu:
         types without code.
         """
         text = text.strip()
-        known = self._library_options(text.lower().split())
+        library_options = self._library_options(text.lower().split())
         if not text:
-            return [(line(("type the name of a new processor", Tone.DIM)), self._open), *known]
+            return [
+                (line(("type the name of a new processor", Tone.DIM)), self._open),
+                *library_options,
+            ]
         if " " in text:  # words to search, which are no name
-            return known
-        exact = [option for option in known if option[0].text.split()[0] == text]
-        known = [option for option in known if option not in exact]
+            return library_options
+        exact = [option for option in library_options if option[0].text.split()[0] == text]
+        library_options = [option for option in library_options if option not in exact]
         network, name = split_name(text)
         network = network or self._network_editor.network
         try:
             self._processor_editor.check_new(network, name)
         except InvalidInput as error:
-            return [*exact, (line((sentence(error), Tone.WARN)), partial(self._open, text)), *known]
+            return [
+                *exact,
+                (line((sentence(error), Tone.WARN)), partial(self._open, text)),
+                *library_options,
+            ]
 
         def new(
             kind: str, description: str, act: Callable[..., None], type_: ProcessorType
@@ -135,7 +141,7 @@ class AddMenu:
         others = [
             new(str(type_), purpose, self._begin, type_) for type_, purpose in _WITHOUT_CODE.items()
         ]
-        return [*exact, code, *known, router, *others]
+        return [*exact, code, *library_options, router, *others]
 
     def _library_options(self, words: Sequence[str]) -> list[Option]:
         """Return the library entries and the other networks that contain all of these words."""

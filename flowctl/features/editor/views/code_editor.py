@@ -2,7 +2,7 @@
 
 `target` is the selected object, such as a socket or a group of failures (named `SOCKET EXCEPTION`),
 and `processor` the one that has its code. `recipe` opens the recipe of that processor; it is None
-while the keys edit a draft. `network_editor.py` explains drafts.
+while the keys edit a `Draft`.
 """
 
 from __future__ import annotations
@@ -164,19 +164,23 @@ class CodeEditor:
         file = code_files.read(source) if is_local and not is_git else None
         choices: list[tuple[str, Callable[[], None]]] = []
         if is_git:
-            place = f"in {redact(source.url)}. To change it, push a commit and choose it here."
+            origin_text = (
+                f"in {redact(source.url)}. To change it, push a commit and choose it here."
+            )
             commits = ViewPlace(SourceView.word, replace(processor, document={}))
             show = partial(screen.navigation.go, commits, inside=True)
             choices.append(("show commits and tags, and choose the one that runs", show))
         elif source.kind is SourceKind.PROJECT:
-            place = f"uploaded from {source.project}. Edit it there, and apply the project again."
+            origin_text = (
+                f"uploaded from {source.project}. Edit it there, and apply the project again."
+            )
         elif file:
-            place = f"in {file.file}."
+            origin_text = f"in {file.file}."
             choices.append(
                 ("edit the file", partial(self._edit_file, target, processor, spec, file))
             )
         else:
-            place = (
+            origin_text = (
                 f"the module {source.module} on the hosts of its workers. Edit it there, "
                 "then restart it."
             )
@@ -188,7 +192,7 @@ class CodeEditor:
         options: list[Option] = [
             (line(text), partial(self._network_editor.attempt, act)) for text, act in choices
         ]
-        screen.open_panel(_Choices(spec.name, place, options))
+        screen.open_panel(_Choices(spec.name, origin_text, options))
 
     def _edit_file(
         self, target: Target, processor: Target, spec: ProcessorSpec, file: FileChange

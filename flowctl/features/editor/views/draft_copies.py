@@ -1,7 +1,4 @@
-"""Copy processors within a draft, or into the draft of another network.
-
-A *draft* is a network with edits that are not applied yet (`recipe/editing/draft.py`).
-"""
+"""Copy processors within a `Draft` of unapplied edits, or into the draft of another network."""
 
 from __future__ import annotations
 

@@ -105,8 +105,12 @@ class Form(Panel):
             self._row(field, number == self._at, name_width, width)
             for number, field in enumerate(fields)
         ][first : first + room]
-        more = "↓ more" if first + room < len(fields) else ""
-        return [*rows, line((f"{more:<{width}}", Tone.DIM)), *self._help(fields[self._at], width)]
+        scroll_hint = "↓ more" if first + room < len(fields) else ""
+        return [
+            *rows,
+            line((f"{scroll_hint:<{width}}", Tone.DIM)),
+            *self._help(fields[self._at], width),
+        ]
 
     def _row(self, field: Field, is_selected: bool, name_width: int, width: int) -> Line:
         name = (f"{one_line(field.name, name_width - 1):<{name_width}}", Tone.NAME)
@@ -125,8 +129,10 @@ class Form(Panel):
         """Return the help of a field, or why something is invalid, in a fixed number of lines."""
         expected = (f" Expected: {field.expects}" if field.is_typed else "", Tone.DIM)
         if self._error:
-            more = () if self._was_warned or field.expects in self._error else (expected,)
-            lines = wrap_words(line((self._error, Tone.BAD), *more), width)
+            expectation_lines = (
+                () if self._was_warned or field.expects in self._error else (expected,)
+            )
+            lines = wrap_words(line((self._error, Tone.BAD), *expectation_lines), width)
         else:
             lines = wrap_words(line(field.help, expected), width)
             if problem := self._settings.problem:
@@ -210,11 +216,11 @@ class Form(Panel):
             if not before.endswith("\n"):  # editors add it
                 text = text.removesuffix("\n")
             self._accept(field, quote(text) if field.is_text else " ".join(text.split("\n")))
-            again = Form(self._settings, self._path)
-            again._start = self._start
-            again._at = self._at
-            again._error = self._error
-            self._settings.show(again)
+            new_form = Form(self._settings, self._path)
+            new_form._start = self._start
+            new_form._at = self._at
+            new_form._error = self._error
+            self._settings.show(new_form)
 
         self._settings.write(f"{self.title}: {field.name}", before, on_edited)
 

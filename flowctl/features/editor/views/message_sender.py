@@ -51,7 +51,7 @@ class MessageSender:
         snapshot = editor.view.snapshot
         assert snapshot is not None, "the data is fresh"
         # With the copies of other networks, whose functions may need several arguments.
-        processors = tuple(processor.spec for processor in snapshot.live.processors)
+        processors = tuple(processor.spec for processor in snapshot.stored.processors)
         running = replace(snapshot.spec, processors=processors)
         choose_socket(
             self._screen,

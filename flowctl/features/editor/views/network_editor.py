@@ -1,11 +1,11 @@
 """Edit a network in its graph: the keys change a draft, which is applied as one change.
 
-A *draft* is a network with edits that are not applied yet (`recipe/editing/draft.py`).
-`screen.drafts` keeps one for each network. The other editors of this folder make their changes
-through `attempt` and `edit`; `offer` then shows the plan and applies it after a confirmation.
+`screen.drafts` keeps a `Draft`, the edits that are not applied yet, for each network. The other
+editors of this folder make their changes through `attempt` and `edit`; `offer` then shows the plan
+and applies it after a confirmation.
 
-The *manager* of a network is the recipe file that it was applied from. Applying a draft does not
-change that file, so the user is warned.
+Applying a draft does not change the recipe file that the network was applied from, so the user is
+warned.
 """
 
 from __future__ import annotations
@@ -296,7 +296,7 @@ class NetworkEditor:
     def _manager(self) -> str:
         """Return the recipe file that the network was applied from; empty if there is none."""
         snapshot = self.view.snapshot
-        return recipe_files.source_file(snapshot.live.network) if snapshot else ""
+        return recipe_files.source_file(snapshot.stored.network) if snapshot else ""
 
     # Apply
 
@@ -340,9 +340,9 @@ class NetworkEditor:
         """Show why a draft was not applied, which is often too long for the bottom bar."""
         rows = [str(problem) for problem in getattr(error, "problems", ())]
         lines = [line((row, Tone.BAD)) for row in rows or [error.message]]
-        more = [line(""), line(error.remedy)] if error.remedy else []
+        remedy_lines = [line(""), line(error.remedy)] if error.remedy else []
         self._screen.open_panel(
-            TextSheet("The draft was not applied", [*lines, *more], "Esc close")
+            TextSheet("The draft was not applied", [*lines, *remedy_lines], "Esc close")
         )
 
     def _decide(self, draft: Draft, planned: Plan, more: Sequence[Line]) -> None:

@@ -230,9 +230,11 @@ class ProcessorEditor:
             present = self.present(network, spec.name)
             if (present and present.source) != (before and before.source):
                 self._rejected[key] = code
-                what = f"changed the code of {spec.name}" if present else f"deleted {spec.name}"
+                edit_summary = (
+                    f"changed the code of {spec.name}" if present else f"deleted {spec.name}"
+                )
                 raise Conflict(
-                    f"another user {what} in the meantime",
+                    f"another user {edit_summary} in the meantime",
                     remedy=f"{'edit' if present else 'add'} it again to use your text",
                 )
             changed = replace(spec, source=replace(spec.source, code=code))
@@ -279,9 +281,9 @@ class ProcessorEditor:
         self._put(network, spec, chosen, applies=applies and len(candidates) == 1)
         if len(candidates) > 1:
             items = [(function.name, _signature(function)) for function in candidates]
-            what = "Routes" if spec.type is ProcessorType.ROUTER else "Sockets"
+            noun = "Routes" if spec.type is ProcessorType.ROUTER else "Sockets"
             keep = partial(self._put, network, spec, applies=applies)
-            self._screen.open_panel(Checklist(f"{what} of {spec.name}", items, chosen, keep))
+            self._screen.open_panel(Checklist(f"{noun} of {spec.name}", items, chosen, keep))
 
     def _put(
         self,
@@ -298,10 +300,10 @@ class ProcessorEditor:
         If it is invalid, its code is kept for the next attempt.
         """
         key = network, spec.name
-        known = self.present(network, spec.name)
-        description = f"{'change' if known else 'add'} processor {spec.name}"
+        existing = self.present(network, spec.name)
+        description = f"{'change' if existing else 'add'} processor {spec.name}"
         # Other users may have changed its other settings since `spec` was read.
-        changed = replace(known, source=spec.source) if known else spec
+        changed = replace(existing, source=spec.source) if existing else spec
         if names is not None:
             changed = with_functions(changed, names)
 

@@ -1,7 +1,6 @@
-"""Change the settings of a draft in forms: those of the network, and of everything in it.
+"""Change the settings of a `Draft` in forms: those of the network, and of everything in it.
 
-A *draft* is a network with edits that are not applied yet (`recipe/editing/draft.py`).
-`rules/form.py` defines path, field and setting.
+`rules/form.py` generates the fields of each form.
 """
 
 from __future__ import annotations

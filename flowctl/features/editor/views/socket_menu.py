@@ -1,8 +1,7 @@
 """The sockets of the selected card, to send a message to one of them or to try it.
 
-A *card* is the box of a processor or socket in the graph. A processor can stand for another
-network, whose processors then run as copies; it is the *user* of that network
-(`rules/plug_ends.py`).
+If the selected processor stands for another network, the menu has the sockets by which values enter
+that network (`rules/plug_ends.py`).
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Try the network in the graph: run a socket here with a test message, and show what happens.
 
-Such a *trial* runs the network with the user's draft, and only reads from the cluster
+A `Trial` runs the network with the user's draft, and only reads from the cluster
 (`services/local/trials.py`). The graph shows what is in `screen.trials`. Each run has its own event
 `cancelled`, which also identifies it, so that late results of an earlier run are ignored.
 """
@@ -265,8 +265,8 @@ class TrialRunner:
         del self._screen.trials[start.spec.name]
         self._draw(start)
         rows = [line((row, Tone.BAD)) for row in error.message.splitlines()]
-        more = [line(""), line(error.remedy)] if error.remedy else []
-        self._screen.open_panel(TextSheet(f"{start.socket} cannot run", [*rows, *more]))
+        remedy_lines = [line(""), line(error.remedy)] if error.remedy else []
+        self._screen.open_panel(TextSheet(f"{start.socket} cannot run", [*rows, *remedy_lines]))
 
     def _show_calls(self, trial: Trial) -> None:
         self._screen.open_panel(_Calls(trial))

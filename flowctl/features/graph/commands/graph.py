@@ -131,7 +131,7 @@ def graph(
         width=_width() if width is None else width,
         orient=orient,
         ascii=form is Form.ASCII,
-        live=live or bool(at),
+        has_numbers=live or bool(at),
     )
     if live and at:
         raise InvalidInput("--live and --at exclude each other", remedy="omit one of them")
@@ -178,7 +178,7 @@ class View:
 
     def read_metrics(self, topology: Topology) -> Reading | None:
         """Read the metrics, if they are shown."""
-        return self._meter.measure(self.control, topology) if self.options.live else None
+        return self._meter.measure(self.control, topology) if self.options.has_numbers else None
 
     def sheets(self, topology: Topology, options: PictureOptions) -> tuple[GraphSheet, ...]:
         """Return the drawing of a network, wrapped if it is wider than the terminal."""
@@ -207,8 +207,8 @@ def _past(view: View, moment: datetime, form: Form, flags: Flags) -> None:
     """Draw a network as it was, and report what is not recorded."""
     now = view.control.clock.now()
     past = past_graphs.measure(view.control, view.name, moment)
-    more = {"at": past.moment, "number": past.version, "unknown": past.unknown}
-    _draw(view, form, flags, past.topology, past.reading.overlay, more)
+    past_keys = {"at": past.moment, "number": past.version, "unknown": past.unknown}
+    _draw(view, form, flags, past.topology, past.reading.overlay, past_keys)
     version = f", version {past.version}" if past.version else ""
     at = f"{clock_time(moment, 'seconds')} ({age(moment, now)} ago)"
     print_message(flags, f"{view.name} at {at}{version}")
@@ -319,7 +319,7 @@ def frame(view: View, flags: Flags) -> str:
         height=rows - 4,
         orient=view.options.orient,
         ascii=view.options.ascii,
-        live=True,
+        has_numbers=True,
         rows=5,
     )
     topology = view.topology()

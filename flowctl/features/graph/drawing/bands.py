@@ -1,8 +1,8 @@
-"""Wraps a long horizontal layout into *bands*, as a text is wrapped into lines.
+"""Wraps a long horizontal layout into bands, as a text is wrapped into lines.
 
-A band has whole layers. A line that leads to a later band returns to the left in the *gutter*
-between two bands, so all cards are still read from left to right. Of several such lines, the
-uppermost turns last and returns lowest, which keeps them from crossing.
+A band has whole layers. A line that leads to a later band returns to the left in the gutter between
+two bands, so all cards are still read from left to right. Of several such lines, the uppermost
+turns last and returns lowest, which keeps them from crossing.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from flowctl.features.graph.drawing.layout import (
     Box,
     Layout,
     LayoutMetrics,
-    OrderedPart,
+    OrderedComponent,
     Orient,
     Point,
     Wire,
@@ -69,7 +69,7 @@ class _Placed:
         return Point(self.x + band.indent + x - band.start, self.y + band.rows.index(y))
 
 
-def lay_out_in_bands(parts: Sequence[OrderedPart], metrics: LayoutMetrics) -> Layout:
+def lay_out_in_bands(parts: Sequence[OrderedComponent], metrics: LayoutMetrics) -> Layout:
     """Return a horizontal layout of at most `metrics.width` columns, unless a layer is wider.
 
     The largest part comes first, and others use the room beside its last band.

@@ -1,6 +1,6 @@
 """What a card shows of its processor. The texts adapt to the card's size, never the reverse.
 
-A *card* is the box of a processor or socket. `numbers` are its measurements
+Each processor or socket is drawn as a box, its card. `numbers` are the measurements on the card
 (`monitoring/rules/live.py`); their `sides` are the old and the new version during a rollout.
 """
 
@@ -282,9 +282,9 @@ def card_rows(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
         return _task_rows(numbers, facts, width, height)
     shown = facts[: max(1, min(height - 1, 2), height - 2)]
     last = [fact.row(width) for fact in shown]
-    more = f" +{len(facts) - len(shown)}"
-    if len(facts) > len(shown) and len(last[-1][0][0] + more) <= width:
-        last[-1] += ((more, Role.DIM),)
+    omitted_count_text = f" +{len(facts) - len(shown)}"
+    if len(facts) > len(shown) and len(last[-1][0][0] + omitted_count_text) <= width:
+        last[-1] += ((omitted_count_text, Role.DIM),)
     if not last and height > (2 if width >= _CHART_IN_LINE else 3):
         last = [_load(numbers, width)]
     if (partitions := _partitions(numbers, width)) and (room := height - 1 - len(last)) > 0:

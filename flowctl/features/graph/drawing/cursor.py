@@ -81,8 +81,8 @@ def _touch(layout: Layout, edge: Edge, name: str) -> int:
 def _middle_line(edges: list[Edge], layout: Layout, item: Item) -> Item | None:
     """Return the line that leaves nearest to the middle of a card."""
     box = layout.boxes[item.name]
-    flat = layout.orient is Orient.LR
-    middle = box.y + box.height / 2 if flat else box.x + box.width / 2
+    is_horizontal = layout.orient is Orient.LR
+    middle = box.y + box.height / 2 if is_horizontal else box.x + box.width / 2
     nearest = min(
         edges, key=lambda edge: abs(_touch(layout, edge, item.name) + 0.5 - middle), default=None
     )
@@ -92,8 +92,8 @@ def _middle_line(edges: list[Edge], layout: Layout, item: Item) -> Item | None:
 def _sibling(graph: Graph, layout: Layout, edge: Edge, end: str, side: Side) -> Item | None:
     """Return the line next to `edge` on one side, among those that touch the card `end`."""
     course_there = course(layout, edge)
-    there = course_there if edge.source == end else course_there.other
-    row = [other.name for other in _edges_at_side(graph, layout, end, there)]
+    direction = course_there if edge.source == end else course_there.other
+    row = [other.name for other in _edges_at_side(graph, layout, end, direction)]
     at = row.index(edge.name) + (1 if side in (Side.DOWN, Side.RIGHT) else -1)
     return Item(row[at], True) if 0 <= at < len(row) else None
 
@@ -149,8 +149,8 @@ def at(graph: Graph, picture: Picture, x: int, y: int) -> Item | None:
     for name, slot in picture.labels.items():
         if slot.y == y and slot.x <= x < slot.x + slot.width:
             return Item(name, True)
-    near = ((x, y), (x - 1, y), (x + 1, y), (x, y - 1), (x, y + 1))
-    for here in near:
+    nearby_cells = ((x, y), (x - 1, y), (x + 1, y), (x, y - 1), (x, y + 1))
+    for here in nearby_cells:
         for edge in graph.edges:
             if any(_is_on_segment(here, one, two) for one, two in runs(layout.wires[edge.name])):
                 return Item(edge.name, True)
@@ -163,11 +163,11 @@ def _is_on_segment(cell: tuple[int, int], one: Point, two: Point) -> bool:
 
 def in_order(graph: Graph, layout: Layout) -> list[Item]:
     """Return all items in reading order, each card followed by its outgoing lines."""
-    flat = layout.orient is Orient.LR
+    is_horizontal = layout.orient is Orient.LR
 
     def key(name: str) -> tuple[int, int]:
         box = layout.boxes[name]
-        return (box.x, box.y) if flat else (box.y, box.x)
+        return (box.x, box.y) if is_horizontal else (box.y, box.x)
 
     items: list[Item] = []
     leaving: dict[str, list[str]] = {}

@@ -1,11 +1,11 @@
 """Routes lines between two layers, each on its own track.
 
-Between its entry and exit a line runs along a *track*. Two lines share a track only if they do not
-meet there, and a line that enters where another exits turns before that one arrives, so two lines
-share a cell only where they cross.
+Between its entry and exit a line runs along a track, parallel to the layers. Two lines share a
+track only if they do not meet there, and a line that enters where another exits turns before that
+one arrives, so two lines share a cell only where they cross.
 
 Entries and exits are positions along the layers, and tracks are numbered from the first layer.
-Lines can form a *ring*, such as 1 → 3 and 3 → 1, in which each would have to turn before the other.
+Lines can form a ring, such as 1 → 3 and 3 → 1, in which each would have to turn before the other.
 One of them is then split into two bends that meet at a free position.
 """
 

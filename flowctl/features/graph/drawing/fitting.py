@@ -1,8 +1,7 @@
 """Chooses the direction and the sizes of cards and labels: the largest that fit the space.
 
-A *card* is the box of a processor or task. A *live* picture has room for measurements on its cards,
-and a *still* one has none. `_LIVE` and `_STILL` list the ways to draw each, the most detailed
-first; the first that fits is taken, and then enlarged into the remaining space.
+`_WITH_NUMBERS` and `_WITHOUT_NUMBERS` list the ways to draw a picture, the most detailed first. The
+first way that fits is taken, and then enlarged into the remaining space.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from flowctl.features.graph.drawing.labels import Level, label_width
 from flowctl.features.graph.drawing.layout import (
     Layout,
     LayoutMetrics,
-    OrderedPart,
+    OrderedComponent,
     Orient,
     lay_out,
 )
@@ -37,11 +36,11 @@ class PictureOptions(Struct, frozen=True, kw_only=True):
     orient: Orient | None = None
     """The direction of reading; None for the one that fits best."""
     ascii: bool = False
-    live: bool = False
+    has_numbers: bool = False
     """Whether to reserve space for numbers."""
     level: Level | None = None
     """Detail of edge labels; None for as much as fits."""
-    line: bool | None = None
+    is_one_line: bool | None = None
     """Whether cards have only one line; None for what fits."""
     rows: int = 3
     """Maximum lines of measurements on a card."""
@@ -59,8 +58,8 @@ class Choice(NamedTuple):
     orient: Orient
     level: Level
     columns: int = 0
-    """The width of live cards; in those of one line, that of the state."""
-    line: bool = False
+    """The width of cards with numbers; in cards of one line, the width of the state."""
+    is_one_line: bool = False
     """Cards of one line, placed as close as possible."""
     rows: int = 1
     """The lines of measurements on a card."""
@@ -71,7 +70,7 @@ class Choice(NamedTuple):
 _LR = Orient.LR
 _TB = Orient.TB
 _FULL, _SHORT, _RATE, _NONE = Level
-_LIVE = (
+_WITH_NUMBERS = (
     Choice(_LR, _FULL, 30),
     Choice(_LR, _FULL, 26),
     Choice(_LR, _SHORT, 24),
@@ -99,7 +98,7 @@ _LIVE = (
 """The most detailed first. The words of the state are the last to go; its sign always stays."""
 _NARROW_TASKS = Choice(_LR, _NONE, 12)
 """The last choice with figures; those of tasks need fewer columns than the state of a processor."""
-_LIVE_BANDS = tuple(
+_BANDS_WITH_NUMBERS = tuple(
     Choice(_LR, level, columns, rows=rows, in_bands=True)
     for level, columns, rows in (
         (_SHORT, 24, 3),
@@ -113,21 +112,21 @@ _LIVE_BANDS = tuple(
         (_NONE, 13, 1),
     )
 )
-_STILL_BANDS = (Choice(_LR, _SHORT, in_bands=True),)
+_BANDS_WITHOUT_NUMBERS = (Choice(_LR, _SHORT, in_bands=True),)
 """Connected tasks take these before they turn, or lose their labels."""
 _ROOMY = 140
 """Columns from which bands have long labels; with fewer, a chain would need too many bands."""
 _NARROW = 100
 """With fewer columns, tasks lose the labels of their lines before they wrap."""
-_STILL = (
+_WITHOUT_NUMBERS = (
     Choice(_LR, _FULL),
     Choice(_LR, _SHORT),
     Choice(_TB, _SHORT),
-    Choice(_TB, _SHORT, line=True),
+    Choice(_TB, _SHORT, is_one_line=True),
     Choice(_LR, _NONE),
     Choice(_TB, _NONE),
-    Choice(_TB, _NONE, line=True),
-    Choice(_LR, _NONE, line=True),
+    Choice(_TB, _NONE, is_one_line=True),
+    Choice(_LR, _NONE, is_one_line=True),
 )
 _COLUMNS_PER_ROW = 4
 """Keeps narrow cards from becoming tall."""
@@ -136,7 +135,7 @@ _MOST_APART = {_LR: 3, _TB: 4}
 
 
 def best_layout(
-    graph: Graph, parts: Sequence[OrderedPart], options: PictureOptions
+    graph: Graph, components: Sequence[OrderedComponent], options: PictureOptions
 ) -> tuple[Choice, Layout]:
     """Return the first choice that fits.
 
@@ -144,42 +143,47 @@ def best_layout(
     """
     choices = list(dict.fromkeys(_allowed_choices(graph, options)))
     for choice in choices:
-        if layout := _layout_if_fitting(parts, _metrics_of(graph, options, choice), options):
-            return _enlarge(graph, parts, options, choice, layout)
-    least = [choice for choice in choices if choice.level is choices[-1].level][-3:]
+        if layout := _layout_if_fitting(components, _metrics_of(graph, options, choice), options):
+            return _enlarge(graph, components, options, choice, layout)
+    least_detailed = [choice for choice in choices if choice.level is choices[-1].level][-3:]
     if options.in_bands:
-        least = least[-1:]
-    layouts = [(choice, _lay_out(parts, _metrics_of(graph, options, choice))) for choice in least]
+        least_detailed = least_detailed[-1:]
+    layouts = [
+        (choice, _lay_out(components, _metrics_of(graph, options, choice)))
+        for choice in least_detailed
+    ]
     return min(layouts, key=lambda pair: max(pair[1].width, options.width))
 
 
 def _allowed_choices(graph: Graph, options: PictureOptions) -> Iterator[Choice]:
     is_limited = bool(options.width or options.height)
-    known: Sequence[Choice] = _LIVE if options.live else _STILL
-    if options.live and graph.of_tasks:
-        known = tuple(sorted((*known, _NARROW_TASKS), key=lambda choice: choice.line))
+    choices_by_detail: Sequence[Choice] = _WITH_NUMBERS if options.has_numbers else _WITHOUT_NUMBERS
+    if options.has_numbers and graph.of_tasks:
+        choices_by_detail = tuple(
+            sorted((*choices_by_detail, _NARROW_TASKS), key=lambda choice: choice.is_one_line)
+        )
     if options.width and can_wrap(graph):
-        known = _with_bands(known, options)
-    for choice in known:
-        if options.line is None:
-            is_allowed = is_limited or not choice.line
+        choices_by_detail = _with_bands(choices_by_detail, options)
+    for choice in choices_by_detail:
+        if options.is_one_line is None:
+            is_allowed = is_limited or not choice.is_one_line
         else:
-            is_allowed = choice.line is options.line
+            is_allowed = choice.is_one_line is options.is_one_line
         if is_allowed and options.orient in (None, choice.orient):
             columns = options.columns or choice.columns
             yield choice._replace(level=options.level or choice.level, columns=columns)
 
 
-def _with_bands(known: Sequence[Choice], options: PictureOptions) -> Sequence[Choice]:
+def _with_bands(choices_by_detail: Sequence[Choice], options: PictureOptions) -> Sequence[Choice]:
     """Return the choices for connected tasks: one row if that is readable, then bands."""
-    bands: Sequence[Choice] = _STILL_BANDS
-    one_row = [*takewhile(lambda choice: choice.orient is _LR, known)]
-    others = known[len(one_row) :]
-    if options.live:
+    bands: Sequence[Choice] = _BANDS_WITHOUT_NUMBERS
+    one_row = [*takewhile(lambda choice: choice.orient is _LR, choices_by_detail)]
+    others = choices_by_detail[len(one_row) :]
+    if options.has_numbers:
         is_roomy = options.width >= _ROOMY
-        bands = [choice for choice in _LIVE_BANDS if is_roomy or choice.level is not _SHORT]
+        bands = [choice for choice in _BANDS_WITH_NUMBERS if is_roomy or choice.level is not _SHORT]
         one_row += [Choice(_LR, _RATE, columns) for columns in (14, 13)]
-    if options.live and options.width < _NARROW:
+    if options.has_numbers and options.width < _NARROW:
         one_row += [Choice(_LR, _NONE, columns) for columns in (16, 14, 13)]
     return bands if options.in_bands else (*one_row, *bands, *others)
 
@@ -192,17 +196,19 @@ def can_wrap(graph: Graph) -> bool:
 
 def _enlarge(
     graph: Graph,
-    parts: Sequence[OrderedPart],
+    components: Sequence[OrderedComponent],
     options: PictureOptions,
     choice: Choice,
     layout: Layout,
 ) -> tuple[Choice, Layout]:
     """Give the remaining space to the lines of cards, and then to the distances between cards."""
     most = min(options.rows, max(3, choice.columns // _COLUMNS_PER_ROW))
-    if options.live and not choice.line:
+    if options.has_numbers and not choice.is_one_line:
         for rows in range(most, choice.rows, -1):
             taller = choice._replace(rows=rows)
-            if enlarged := _layout_if_fitting(parts, _metrics_of(graph, options, taller), options):
+            if enlarged := _layout_if_fitting(
+                components, _metrics_of(graph, options, taller), options
+            ):
                 choice = taller
                 layout = enlarged
                 break
@@ -210,7 +216,7 @@ def _enlarge(
         return choice, layout
     metrics = _metrics_of(graph, options, choice)
     is_horizontal = choice.orient is _LR
-    layers = max((len(part.mesh.layers) for part in parts), default=1)
+    layers = max((len(component.mesh.layers) for component in components), default=1)
     free = options.width - layout.width if is_horizontal else options.height - layout.height
     share = max(free // (layers + 1), min(2, free // max(1, layers - 1)))
     stretch = max(0, min(share, _MOST_STRETCH[choice.orient]))
@@ -221,7 +227,7 @@ def _enlarge(
     inner = replace(options, height=options.height - 2) if is_horizontal else options
     for apart in range(_MOST_APART[choice.orient], -1, -1):
         if enlarged := _layout_if_fitting(
-            parts, replace(metrics, apart=apart), inner if apart else options
+            components, replace(metrics, apart=apart), inner if apart else options
         ):
             return choice, enlarged
     return choice, layout
@@ -230,35 +236,42 @@ def _enlarge(
 def _metrics_of(graph: Graph, options: PictureOptions, choice: Choice) -> LayoutMetrics:
     titles = title_widths(graph)
     cards = {
-        vertex.name: _live_size(vertex, choice, titles[vertex.name])
-        if options.live
-        else _still_size(vertex, choice)
+        vertex.name: _size_with_numbers(vertex, choice, titles[vertex.name])
+        if options.has_numbers
+        else _size_without_numbers(vertex, choice)
         for vertex in graph.vertices
     }
-    is_aligned = choice.line and choice.level is _SHORT and options.live and choice.orient is _TB
+    is_aligned = (
+        choice.is_one_line
+        and choice.level is _SHORT
+        and options.has_numbers
+        and choice.orient is _TB
+    )
     if is_aligned:  # all cards get the same size, like the rows of a table
         cards = dict.fromkeys(cards, max(cards.values(), default=(0, 0)))
     return LayoutMetrics(
         orient=choice.orient,
         cards=cards,
-        label=label_width(graph, choice.level, live=options.live, flat=choice.orient is _LR),
-        dense=choice.line,
-        centred=options.live and not choice.line,
+        label=label_width(
+            graph, choice.level, has_numbers=options.has_numbers, is_horizontal=choice.orient is _LR
+        ),
+        dense=choice.is_one_line,
+        centred=options.has_numbers and not choice.is_one_line,
         width=options.width,
-        as_table=graph.of_tasks and choice.line and choice.orient is _TB,
+        as_table=graph.of_tasks and choice.is_one_line and choice.orient is _TB,
         in_bands=choice.in_bands,
     )
 
 
-def _still_size(vertex: Vertex, choice: Choice) -> tuple[int, int]:
-    texts = [vertex.title] if choice.line else [vertex.title, *vertex.rows]
-    height = 1 if choice.line and choice.orient is _TB else len(texts) + 2
+def _size_without_numbers(vertex: Vertex, choice: Choice) -> tuple[int, int]:
+    texts = [vertex.title] if choice.is_one_line else [vertex.title, *vertex.rows]
+    height = 1 if choice.is_one_line and choice.orient is _TB else len(texts) + 2
     return max(map(len, texts)) + 4, height
 
 
-def _live_size(vertex: Vertex, choice: Choice, title_width: int) -> tuple[int, int]:
+def _size_with_numbers(vertex: Vertex, choice: Choice, title_width: int) -> tuple[int, int]:
     name = len(vertex.title)
-    if not choice.line:
+    if not choice.is_one_line:
         longest = max([name if choice.in_bands else name + 2, *map(len, vertex.rows)])
         rows = choice.rows + len(vertex.rows)
         if choice.in_bands:  # a band is as high as its highest card
@@ -271,7 +284,7 @@ def _live_size(vertex: Vertex, choice: Choice, title_width: int) -> tuple[int, i
 
 
 def _layout_if_fitting(
-    parts: Sequence[OrderedPart], metrics: LayoutMetrics, options: PictureOptions
+    components: Sequence[OrderedComponent], metrics: LayoutMetrics, options: PictureOptions
 ) -> Layout | None:
     """Return the layout if it fits.
 
@@ -281,21 +294,25 @@ def _layout_if_fitting(
     def fits(width: int, height: int) -> bool:
         return width <= (options.width or width) and height <= (options.height or height)
 
-    if not (metrics.in_bands or all(fits(*_least_size(part, metrics)) for part in parts)):
+    least_sizes = (_least_size(component, metrics) for component in components)
+    if not (metrics.in_bands or all(fits(*size) for size in least_sizes)):
         return None
-    layout = _lay_out(parts, metrics)
+    layout = _lay_out(components, metrics)
     return layout if fits(layout.width, layout.height) else None
 
 
-def _lay_out(parts: Sequence[OrderedPart], metrics: LayoutMetrics) -> Layout:
-    return (lay_out_in_bands if metrics.in_bands else lay_out)(parts, metrics)
+def _lay_out(components: Sequence[OrderedComponent], metrics: LayoutMetrics) -> Layout:
+    return (lay_out_in_bands if metrics.in_bands else lay_out)(components, metrics)
 
 
-def _least_size(part: OrderedPart, metrics: LayoutMetrics) -> tuple[int, int]:
-    """Return a lower bound of the width and height of a part; a bend of a line takes one cell."""
-    cards = [metrics.cards[name] for name in part.names]
-    real = part.mesh.real
-    layers = [[cards[item] if item < real else (1, 1) for item in row] for row in part.mesh.layers]
+def _least_size(component: OrderedComponent, metrics: LayoutMetrics) -> tuple[int, int]:
+    """Return a lower bound of the width and height of a component; a bend takes one cell."""
+    cards = [metrics.cards[name] for name in component.names]
+    vertex_count = component.mesh.vertex_count
+    layers = [
+        [cards[item] if item < vertex_count else (1, 1) for item in row]
+        for row in component.mesh.layers
+    ]
     widths = [[width for width, _ in layer] for layer in layers]
     heights = [[height for _, height in layer] for layer in layers]
     gaps = len(layers) - 1

@@ -1,9 +1,8 @@
 """Where the frames of groups are in a picture, and the rows and columns that they need. Pure.
 
-A *card* is the box of a processor or socket, and its *group* is the `group` of its processor.
-A group has one frame if no other card is between its cards, otherwise several with the same name.
-Rows and columns are opened for the frames in the finished layout: lines get longer, and nothing
-changes places.
+The cards (boxes) of processors with the same `group` belong together. A group has one frame if no
+other card is between its cards, otherwise several with the same name. Rows and columns are opened
+for the frames in the finished layout: lines get longer, and nothing changes places.
 """
 
 from __future__ import annotations

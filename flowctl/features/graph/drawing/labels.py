@@ -1,8 +1,7 @@
 """Labels of lines, with a width that does not depend on the numbers.
 
-A *slot* is the cells that are reserved for one text. A *live* picture shows the numbers of each
-plug there, and a *still* one its title. Texts come in several *wordings*, of which the first that
-fits is shown. A *flat* picture is read from left to right.
+A picture reserves cells (a `Slot`) for each label. They show the numbers of the plug, or its title
+in a picture without numbers. A label has several texts, of which the first that fits is shown.
 """
 
 from __future__ import annotations
@@ -28,20 +27,22 @@ class Level(StrEnum):
 
 
 _ON_LINE = {Level.FULL: 19, Level.SHORT: 9, Level.RATE: 6, Level.NONE: 0}
-"""Columns of live labels on horizontal lines, which have more room above them."""
+"""Columns of labels with numbers on horizontal lines, which have more room above them."""
 _BESIDE_LINE = {Level.FULL: 38, Level.SHORT: 20, Level.RATE: 6, Level.NONE: 0}
-_STILL = {Level.FULL: 28, Level.SHORT: 12, Level.RATE: 0, Level.NONE: 0}
+_WITHOUT_NUMBERS = {Level.FULL: 28, Level.SHORT: 12, Level.RATE: 0, Level.NONE: 0}
 _ARROWS = {Trend.GROWING: " ▲", Trend.SHRINKING: " ▼", Trend.STEADY: ""}
 _PLAIN = str.maketrans("▲▼→…●○◌◇◆■‖✗↻·◷", "^v>~*ooo##=x@.+")
 
 
-def label_width(graph: Graph, level: Level, *, live: bool, flat: bool = True) -> int:
+def label_width(
+    graph: Graph, level: Level, *, has_numbers: bool, is_horizontal: bool = True
+) -> int:
     """Return the width of all edge labels in cells."""
     if graph.of_tasks and not graph.edges:
         return 0
-    if live:
-        return (_ON_LINE if flat else _BESIDE_LINE)[level]
-    return min(_STILL[level], max((len(edge.title) for edge in graph.edges), default=0))
+    if has_numbers:
+        return (_ON_LINE if is_horizontal else _BESIDE_LINE)[level]
+    return min(_WITHOUT_NUMBERS[level], max((len(edge.title) for edge in graph.edges), default=0))
 
 
 def plug_texts(numbers: PlugLive | None, level: Level, widths: Sequence[int]) -> list[str]:

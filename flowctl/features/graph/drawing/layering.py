@@ -1,8 +1,7 @@
 """Assigns vertices to layers and determines the direction of edges. Pure integers.
 
-Vertices are numbers, edges are pairs of them. An edge that closes a cycle is *turned*: it is laid
-out in reverse and keeps its arrow. No edge may lead from a vertex to itself: turned, it would still
-be a cycle.
+Vertices are numbers, edges are pairs of them. An edge that closes a cycle is laid out in reverse,
+and keeps its arrow. No edge may lead from a vertex to itself: reversed, it would still be a cycle.
 """
 
 from __future__ import annotations
@@ -111,10 +110,10 @@ def layers_of(count: int, pairs: Sequence[Pair]) -> list[int]:
 class Mesh:
     """A layered graph whose edges are split into segments of one layer each.
 
-    Items are the vertices, followed by one *bend* for every layer that an edge passes.
+    Items are the vertices, followed by one bend for every layer that an edge passes.
     """
 
-    real: int
+    vertex_count: int
     """Number of items that are vertices."""
     layers: list[list[int]]
     upper: list[int]

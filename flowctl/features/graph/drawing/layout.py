@@ -1,9 +1,9 @@
 """The layout: positions of cards and lines, in cells of a terminal.
 
-`skeletons` does what is independent of sizes. It splits the graph into connected *parts*, puts the
-vertices of each into *layers* in the direction of reading, and orders each layer. The result is a
-*mesh*, in which an edge is a *chain* of *segments*, one for each gap between two layers. `lay_out`
-then gives the cards their cells, and routes the lines (*wires*) on *tracks* in the gaps.
+`ordered_components` does what is independent of sizes. It splits the graph into connected
+components, puts the vertices of each component into layers in the direction of reading, and orders
+each layer (`Mesh`). `lay_out` then gives each vertex a `Box`, and routes a `Wire` for each edge
+through the gaps between the layers.
 
 This module is the entry point. The engine (layering, order, place, edge_tracks) is our own, because
 engines for pixels do not guarantee that a cell belongs to one line only, except where two cross at
@@ -21,7 +21,7 @@ from flowctl.features.graph.drawing.edge_tracks import route
 from flowctl.features.graph.drawing.frames import Area, Frame, Opened, frames
 from flowctl.features.graph.drawing.layering import Mesh, build_mesh, edges_to_reverse, layers_of
 from flowctl.features.graph.drawing.order import arrange, bring_together, crossings
-from flowctl.features.graph.drawing.place import Places, place_mesh
+from flowctl.features.graph.drawing.place import Positions, place_mesh
 from flowctl.features.monitoring.rules.build import Edge, Graph
 
 
@@ -98,8 +98,8 @@ class Layout(Struct, frozen=True, kw_only=True):
     """The frames of groups; their lines are beside their areas."""
 
 
-class OrderedPart(Struct, frozen=True):
-    """A connected part with its order, independent of sizes and direction."""
+class OrderedComponent(Struct, frozen=True):
+    """A connected component with its order, independent of sizes and direction."""
 
     names: list[str]
     edges: list[Edge]
@@ -109,14 +109,18 @@ class OrderedPart(Struct, frozen=True):
     """The group of each vertex that has one."""
 
 
-def skeletons(graph: Graph, seed: Mapping[str, float] | None = None) -> list[OrderedPart]:
-    """Return the connected parts of a graph, layered and ordered; `seed` is an earlier order."""
+def ordered_components(
+    graph: Graph, seed: Mapping[str, float] | None = None
+) -> list[OrderedComponent]:
+    """Return the connected components, layered and ordered; `seed` is an earlier order."""
     groups = {vertex.name: vertex.group for vertex in graph.vertices if vertex.group}
-    return [_skeleton(names, edges, seed or {}, groups) for names, edges in parts(graph)]
+    return [
+        _ordered_component(names, edges, seed or {}, groups) for names, edges in components(graph)
+    ]
 
 
-def parts(graph: Graph) -> list[tuple[list[str], list[Edge]]]:
-    """Return the connected parts of a graph: the names of the vertices, and the edges."""
+def components(graph: Graph) -> list[tuple[list[str], list[Edge]]]:
+    """Return the connected components of a graph: the names of the vertices, and the edges."""
     parent = {vertex.name: vertex.name for vertex in graph.vertices}
 
     def find(name: str) -> str:
@@ -135,43 +139,49 @@ def parts(graph: Graph) -> list[tuple[list[str], list[Edge]]]:
     return list(by_root.values())
 
 
-def _skeleton(
+def _ordered_component(
     names: list[str], edges: list[Edge], seed: Mapping[str, float], groups: Mapping[str, str]
-) -> OrderedPart:
+) -> OrderedComponent:
     number = {name: index for index, name in enumerate(names)}
     pairs = [(number[edge.source], number[edge.target]) for edge in edges]
     back = edges_to_reverse(len(names), pairs, {i for i, edge in enumerate(edges) if edge.cycle})
     pairs = [(b, a) if index in back else (a, b) for index, (a, b) in enumerate(pairs)]
     mesh = build_mesh(layers_of(len(names), pairs), pairs)
     arrange(mesh, {number[name]: seed[name] for name in names if name in seed})
-    part_groups = {name: groups[name] for name in names if name in groups}
-    if part_groups:
-        bring_together(mesh, {number[name]: group for name, group in part_groups.items()})
-    return OrderedPart(names, edges, back, mesh, part_groups)
+    component_groups = {name: groups[name] for name in names if name in groups}
+    if component_groups:
+        bring_together(mesh, {number[name]: group for name, group in component_groups.items()})
+    return OrderedComponent(names, edges, back, mesh, component_groups)
 
 
-def lay_out(parts: Sequence[OrderedPart], metrics: LayoutMetrics) -> Layout:
+def lay_out(components: Sequence[OrderedComponent], metrics: LayoutMetrics) -> Layout:
     """Return the positions of all cards and lines."""
-    done = [_Part(part, metrics) for part in parts]
-    cells = [part for part in done if metrics.as_table and not part.part.edges]
-    done = [part for part in done if part.part.edges or not cells] + cells
-    limit = metrics.width or max([part.width for part in done], default=0)
+    placed_components = [_PlacedComponent(component, metrics) for component in components]
+    table_cells = [
+        component
+        for component in placed_components
+        if metrics.as_table and not component.component.edges
+    ]
+    placed_components = [
+        component for component in placed_components if component.component.edges or not table_cells
+    ] + table_cells
+    limit = metrics.width or max([component.width for component in placed_components], default=0)
     boxes: dict[str, Box] = {}
     wires: dict[str, Wire] = {}
     order: dict[str, float] = {}
     x = y = width = height = 0
-    for part in done:
-        is_cell = bool(cells) and not part.part.edges
-        starts_table = len(cells) > 1 and part is cells[0]
-        if x and (starts_table or x + part.width > limit):
+    for component in placed_components:
+        is_cell = bool(table_cells) and not component.component.edges
+        starts_table = len(table_cells) > 1 and component is table_cells[0]
+        if x and (starts_table or x + component.width > limit):
             x = 0
-            y = height if is_cell and part is not cells[0] else height + 1
-        boxes.update(part.boxes(x, y))
-        wires.update(part.wires(x, y))
-        order.update(part.order(y if part.is_horizontal else x // 2))
-        width = max(width, x + part.width)
-        height = max(height, y + part.height)
-        x += part.width + (1 if is_cell else 3)
+            y = height if is_cell and component is not table_cells[0] else height + 1
+        boxes.update(component.boxes(x, y))
+        wires.update(component.wires(x, y))
+        order.update(component.order(y if component.is_horizontal else x // 2))
+        width = max(width, x + component.width)
+        height = max(height, y + component.height)
+        x += component.width + (1 if is_cell else 3)
     layout = Layout(
         orient=metrics.orient,
         width=width,
@@ -180,13 +190,15 @@ def lay_out(parts: Sequence[OrderedPart], metrics: LayoutMetrics) -> Layout:
         wires=wires,
         label=metrics.label,
         order=order,
-        crossings=sum(crossings(part.mesh) for part in parts),
+        crossings=sum(crossings(component.mesh) for component in components),
     )
-    groups = {name: group for part in parts for name, group in part.groups.items()}
-    return _add_frames(layout, parts, groups) if groups else layout
+    groups = {name: group for component in components for name, group in component.groups.items()}
+    return _add_frames(layout, components, groups) if groups else layout
 
 
-def _add_frames(layout: Layout, parts: Sequence[OrderedPart], groups: Mapping[str, str]) -> Layout:
+def _add_frames(
+    layout: Layout, components: Sequence[OrderedComponent], groups: Mapping[str, str]
+) -> Layout:
     """Return a layout with frames around groups, for which it gets longer lines."""
     unplaced = frames({name: _area(box) for name, box in layout.boxes.items()}, groups)
     across = Opened((frame.area.left, frame.area.right) for frame in unplaced)
@@ -199,7 +211,7 @@ def _add_frames(layout: Layout, parts: Sequence[OrderedPart], groups: Mapping[st
     areas = {name: move_area(_area(box)) for name, box in layout.boxes.items()}
     placed = tuple(structs.replace(frame, area=move_area(frame.area)) for frame in unplaced)
     wires = {}
-    for edge in (edge for part in parts for edge in part.edges):
+    for edge in (edge for component in components for edge in component.edges):
         wire = layout.wires[edge.name]
         way = [Point(across.at(point.x), down.at(point.y)) for point in wire.points]
         ends = areas[edge.source], areas[edge.target]
@@ -244,19 +256,19 @@ def _reattach(
     return (ends[0], *way[1:-1], ends[1])
 
 
-class _Part:
-    """One connected part, with its own corner as origin.
+class _PlacedComponent:
+    """One connected component, with its own corner as origin.
 
     `main` runs with the layers, `cross` along them.
     """
 
-    def __init__(self, part: OrderedPart, metrics: LayoutMetrics) -> None:
-        self.part = part
+    def __init__(self, component: OrderedComponent, metrics: LayoutMetrics) -> None:
+        self.component = component
         self.metrics = metrics
         self.is_horizontal = metrics.orient is Orient.LR
-        mesh = part.mesh
-        self.cards = [metrics.cards[name] for name in part.names]
-        self.places = self._place_along_layers()
+        mesh = component.mesh
+        self.cards = [metrics.cards[name] for name in component.names]
+        self.positions = self._place_along_layers()
         self.depth = [self._layer_depth(layer) for layer in mesh.layers]
         self.start = [0]
         self.head: list[int] = []
@@ -267,8 +279,8 @@ class _Part:
         breadth = self._breadth()
         self.width, self.height = (length, breadth) if self.is_horizontal else (breadth, length)
 
-    def _place_along_layers(self) -> Places:
-        mesh = self.part.mesh
+    def _place_along_layers(self) -> Positions:
+        mesh = self.component.mesh
         label = self.metrics.label
         extent = [1] * len(mesh.upper)
         if self.is_horizontal:
@@ -288,26 +300,28 @@ class _Part:
     def _layer_depth(self, layer: list[int]) -> int:
         """Return the size of a layer in the direction of reading: that of its largest card."""
         side = 0 if self.is_horizontal else 1
-        return max(self.cards[item][side] for item in layer if item < self.part.mesh.real)
+        return max(
+            self.cards[item][side] for item in layer if item < self.component.mesh.vertex_count
+        )
 
     def _breadth(self) -> int:
-        """Return the size of the part across the direction of reading."""
-        places = self.places
-        mesh = self.part.mesh
-        units = max(a + b for a, b in zip(places.start, places.size, strict=True))
-        moved = [place for moves in self.moves for _, place in moves]
-        units = max([units, *[place + 1 for place in moved]])
+        """Return the size of the component across the direction of reading."""
+        positions = self.positions
+        mesh = self.component.mesh
+        units = max(a + b for a, b in zip(positions.start, positions.size, strict=True))
+        moved = [position for moves in self.moves for _, position in moves]
+        units = max([units, *[position + 1 for position in moved]])
         wide = max((self._label_end(s[-1]) for s in mesh.chains), default=0)
         return units if self.is_horizontal else max(2 * units - 1, wide)
 
     def _label_end(self, segment: int) -> int:
-        return 2 * self.places.below(self.part.mesh, segment) + 2 + self.metrics.label
+        return 2 * self.positions.below(self.component.mesh, segment) + 2 + self.metrics.label
 
     def _open_gap(self, number: int, segments: list[int]) -> None:
         """Route the lines between a layer and the next, and start the next layer behind them."""
-        mesh = self.part.mesh
-        places = self.places
-        ends = [(places.above(mesh, s), places.below(mesh, s)) for s in segments]
+        mesh = self.component.mesh
+        positions = self.positions
+        ends = [(positions.above(mesh, s), positions.below(mesh, s)) for s in segments]
         moves, tracks = route(ends)
         for segment, segment_moves in zip(segments, moves, strict=True):
             self.moves[segment] = segment_moves
@@ -326,10 +340,10 @@ class _Part:
             return 1
         # An arrow head alone looks like a plain line; other kinds need a cell that shows their
         # style.
-        mesh = self.part.mesh
-        back = self.part.back
-        edges = self.part.edges
-        starting = [mesh.edge[s] for s in segments if mesh.upper[s] < mesh.real]
+        mesh = self.component.mesh
+        back = self.component.back
+        edges = self.component.edges
+        starting = [mesh.edge[s] for s in segments if mesh.upper[s] < mesh.vertex_count]
         odd = (
             index in back or edges[index].error or not edges[index].is_plug for index in starting
         )
@@ -339,51 +353,53 @@ class _Part:
         """Return the cells between the last track and the next layer."""
         if not self.is_horizontal:
             return 1
-        mesh = self.part.mesh
+        mesh = self.component.mesh
         label = self.metrics.label
-        return label + 3 if label and any(mesh.lower[s] < mesh.real for s in segments) else 2
+        return (
+            label + 3 if label and any(mesh.lower[s] < mesh.vertex_count for s in segments) else 2
+        )
 
     def order(self, offset: int) -> dict[str, float]:
         """Return the order of the vertices, for the next layout."""
-        start = self.places.start
-        return {name: offset + start[item] for item, name in enumerate(self.part.names)}
+        start = self.positions.start
+        return {name: offset + start[item] for item, name in enumerate(self.component.names)}
 
     def boxes(self, x: int, y: int) -> dict[str, Box]:
-        """Return the cards, moved to a place."""
+        """Return the cards, moved by `x` and `y`."""
         boxes = {}
-        for number, layer in enumerate(self.part.mesh.layers):
+        for number, layer in enumerate(self.component.mesh.layers):
             for item in layer:
-                if item < self.part.mesh.real:
-                    boxes[self.part.names[item]] = self._box(item, number, x, y)
+                if item < self.component.mesh.vertex_count:
+                    boxes[self.component.names[item]] = self._box(item, number, x, y)
         return boxes
 
     def _box(self, item: int, layer: int, x: int, y: int) -> Box:
         main = self.start[layer]
-        cross = self.places.start[item]
-        size = self.places.size[item]
+        cross = self.positions.start[item]
+        size = self.positions.size[item]
         if self.is_horizontal:
             return Box(x=x + main, y=y + cross, width=self.depth[layer], height=size)
         return Box(x=x + 2 * cross, y=y + main, width=2 * size - 1, height=self.cards[item][1])
 
     def wires(self, x: int, y: int) -> dict[str, Wire]:
-        """Return the lines, moved to a place."""
-        layer_of = {item: n for n, layer in enumerate(self.part.mesh.layers) for item in layer}
+        """Return the lines, moved by `x` and `y`."""
+        layer_of = {item: n for n, layer in enumerate(self.component.mesh.layers) for item in layer}
         return {
             edge.name: self._wire(index, layer_of, x, y)
-            for index, edge in enumerate(self.part.edges)
+            for index, edge in enumerate(self.component.edges)
         }
 
     def _wire(self, index: int, layer_of: dict[int, int], x: int, y: int) -> Wire:
-        mesh = self.part.mesh
-        places = self.places
+        mesh = self.component.mesh
+        positions = self.positions
         chain = mesh.chains[index]
         layer = layer_of[mesh.upper[chain[0]]]
         deep = self.depth[layer] if self.is_horizontal else self.cards[mesh.upper[chain[0]]][1]
-        cross = places.above(mesh, chain[0])
+        cross = positions.above(mesh, chain[0])
         way = [(self.start[layer] + deep, cross)]
         for segment in chain:
             way += self._corners(segment, layer, cross)
-            cross = places.below(mesh, segment)
+            cross = positions.below(mesh, segment)
             layer = layer + 1
         end = self.start[layer] - 1
         way.append((end, cross))
@@ -391,7 +407,7 @@ class _Part:
             Point(x + a, y + b) if self.is_horizontal else Point(x + 2 * b, y + a) for a, b in way
         ]
         last = points[-1]
-        back = index in self.part.back
+        back = index in self.component.back
         label = Point(last.x - 1 - self.metrics.label - self.metrics.stretch // 2, last.y)
         return Wire(
             points=tuple(reversed(points) if back else points),
@@ -402,8 +418,8 @@ class _Part:
     def _corners(self, segment: int, layer: int, cross: int) -> list[tuple[int, int]]:
         base = self.start[layer] + self.depth[layer] + self.head[layer]
         corners = []
-        for track, place in self.moves[segment]:
+        for track, position in self.moves[segment]:
             main = base + (2 * track if self.is_horizontal else track)
-            corners += [(main, cross), (main, place)]
-            cross = place
+            corners += [(main, cross), (main, position)]
+            cross = position
         return corners

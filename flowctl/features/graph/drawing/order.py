@@ -3,8 +3,8 @@
 With the order of an earlier picture, existing items keep their order: only new vertices and bends
 of edges are moved.
 
-`layering.py` defines mesh, layer, item, bend and segment. The *barycentre* of an item is the mean
-position of its neighbours in the adjacent layer.
+The barycentre of an item of the `Mesh` is the mean position of its neighbours in the adjacent
+layer.
 """
 
 from __future__ import annotations
@@ -30,10 +30,10 @@ def arrange(mesh: Mesh, seed: Mapping[int, float]) -> None:
 def bring_together(mesh: Mesh, groups: Mapping[int, str]) -> None:
     """Make the items of each group neighbours in their layers."""
     for layer in mesh.layers:
-        places: dict[str, list[int]] = {}
+        by_group: dict[str, list[int]] = {}
         for position, item in enumerate(layer):
-            places.setdefault(groups.get(item, ""), []).append(position)
-        middle = {group: sum(positions) / len(positions) for group, positions in places.items()}
+            by_group.setdefault(groups.get(item, ""), []).append(position)
+        middle = {group: sum(positions) / len(positions) for group, positions in by_group.items()}
         keys = {
             item: (middle[groups[item]], groups[item]) if item in groups else (float(position), "")
             for position, item in enumerate(layer)
@@ -77,7 +77,7 @@ def _begin(mesh: Mesh, number: int) -> None:
             layer.sort(key=lambda item: sign * len(mesh.below[item]))
 
 
-def _places(mesh: Mesh) -> list[int]:
+def _positions(mesh: Mesh) -> list[int]:
     """Return the position of every item in its layer."""
     positions = [0] * len(mesh.above)
     for layer in mesh.layers:
@@ -105,13 +105,13 @@ def _by_traversal(mesh: Mesh, *, backwards: bool) -> None:
 def _as_before(mesh: Mesh, seed: Mapping[int, float]) -> None:
     keys: dict[int, float] = dict(seed)
     for _ in range(2):
-        for item in range(mesh.real):
+        for item in range(mesh.vertex_count):
             if item not in keys:
                 ends = [mesh.lower[mesh.chains[mesh.edge[s]][-1]] for s in mesh.below[item]]
                 ends += [mesh.upper[mesh.chains[mesh.edge[s]][0]] for s in mesh.above[item]]
-                known = [keys[end] for end in ends if end in keys]
-                if known:
-                    keys[item] = sum(known) / len(known)
+                neighbour_keys = [keys[end] for end in ends if end in keys]
+                if neighbour_keys:
+                    keys[item] = sum(neighbour_keys) / len(neighbour_keys)
     for chain in mesh.chains:
         first = keys.get(mesh.upper[chain[0]], 0.0)
         last = keys.get(mesh.lower[chain[-1]], first)
@@ -145,27 +145,27 @@ def _sweep(mesh: Mesh) -> None:
 
 def _pull(mesh: Mesh, *, downwards: bool) -> None:
     """Sort each layer by the positions of neighbours in the previous layer."""
-    places = _places(mesh)
+    positions = _positions(mesh)
     near, other = (mesh.above, mesh.upper) if downwards else (mesh.below, mesh.lower)
     for layer in mesh.layers if downwards else reversed(mesh.layers):
         keys = {}
         for item in layer:
             segments = near[item]
-            total = sum([places[other[segment]] for segment in segments])
-            keys[item] = total / len(segments) if segments else places[item]
+            total = sum([positions[other[segment]] for segment in segments])
+            keys[item] = total / len(segments) if segments else positions[item]
         layer.sort(key=keys.__getitem__)
         for position, item in enumerate(layer):
-            places[item] = position
+            positions[item] = position
 
 
 def crossings(mesh: Mesh) -> int:
     """Return how many pairs of segments cross."""
-    places = _places(mesh)
+    positions = _positions(mesh)
     total = 0
     for layer in mesh.layers:
         earlier_ends: list[int] = []
         for item in layer:
-            ends = sorted([places[mesh.lower[segment]] for segment in mesh.below[item]])
+            ends = sorted([positions[mesh.lower[segment]] for segment in mesh.below[item]])
             if earlier_ends:
                 total += sum([len(earlier_ends) - bisect_right(earlier_ends, end) for end in ends])
             for end in ends:
@@ -174,17 +174,17 @@ def crossings(mesh: Mesh) -> int:
 
 
 def _swap_neighbours(mesh: Mesh, fixed: frozenset[int]) -> None:
-    places = _places(mesh)
+    positions = _positions(mesh)
     for _ in range(_SWAPS if len(mesh.above) < 4000 else 2):
         changed = False
         for layer in mesh.layers:
-            changed |= _swap_in(mesh, layer, places, fixed)
+            changed |= _swap_in(mesh, layer, positions, fixed)
         if not changed:
             return
 
 
-def _swap_in(mesh: Mesh, layer: list[int], places: list[int], fixed: frozenset[int]) -> bool:
-    ends = [_ends(mesh, item, places) for item in layer]
+def _swap_in(mesh: Mesh, layer: list[int], positions: list[int], fixed: frozenset[int]) -> bool:
+    ends = [_ends(mesh, item, positions) for item in layer]
     changed = False
     for right in range(1, len(layer)):
         left = right - 1
@@ -196,14 +196,14 @@ def _swap_in(mesh: Mesh, layer: list[int], places: list[int], fixed: frozenset[i
             changed = True
     if changed:
         for position, item in enumerate(layer):
-            places[item] = position
+            positions[item] = position
     return changed
 
 
-def _ends(mesh: Mesh, item: int, places: list[int]) -> tuple[list[int], list[int]]:
+def _ends(mesh: Mesh, item: int, positions: list[int]) -> tuple[list[int], list[int]]:
     return (
-        [places[mesh.upper[segment]] for segment in mesh.above[item]],
-        [places[mesh.lower[segment]] for segment in mesh.below[item]],
+        [positions[mesh.upper[segment]] for segment in mesh.above[item]],
+        [positions[mesh.lower[segment]] for segment in mesh.below[item]],
     )
 
 

@@ -1,8 +1,8 @@
 """Draws a graph as text, and refreshes its numbers.
 
-`draw` lays a graph out and paints its lines and *cards*, the boxes of its vertices. It leaves
-*slots*, cells for texts. `texts` fills them from an `Overlay`, the measurements of one moment, so
-new numbers need no new layout. Only a *live* drawing shows measurements.
+`draw` lays a graph out, paints its lines and boxes, and reserves a `Slot` for each text. `texts`
+fills the slots from an `Overlay`, the measurements of one moment, so new numbers need no new
+layout. Measurements appear only with `has_numbers`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from flowctl.features.graph.drawing.fitting import PictureOptions as PictureOpti
 from flowctl.features.graph.drawing.fitting import best_layout
 from flowctl.features.graph.drawing.glyphs import ASCII, UNICODE
 from flowctl.features.graph.drawing.labels import Level, cut, first_fit, plain, plug_texts
-from flowctl.features.graph.drawing.layout import Box, Layout, skeletons
+from flowctl.features.graph.drawing.layout import Box, Layout, ordered_components
 from flowctl.features.graph.drawing.renderer import Picture, TextSlot, paint, write
 from flowctl.features.monitoring.rules.build import Edge, Graph, Vertex
 from flowctl.features.monitoring.rules.live import Overlay, ProcessorLive
@@ -33,7 +33,7 @@ class Drawing(Struct, frozen=True, kw_only=True):
     graph: Graph
     options: PictureOptions
     level: Level
-    line: bool
+    is_one_line: bool
     """Whether cards are reduced to their name and state."""
     picture: Picture
 
@@ -70,10 +70,16 @@ def draw(
 ) -> Drawing:
     """Return the best drawing of a graph; `seed` is the order of an earlier layout of it."""
     options = options or PictureOptions()
-    choice, layout = best_layout(graph, skeletons(graph, seed), options)
-    picture = paint(graph, layout, ASCII if options.ascii else UNICODE, live=options.live)
+    choice, layout = best_layout(graph, ordered_components(graph, seed), options)
+    picture = paint(
+        graph, layout, ASCII if options.ascii else UNICODE, has_numbers=options.has_numbers
+    )
     return Drawing(
-        graph=graph, options=options, level=choice.level, line=choice.line, picture=picture
+        graph=graph,
+        options=options,
+        level=choice.level,
+        is_one_line=choice.is_one_line,
+        picture=picture,
     )
 
 
@@ -88,7 +94,7 @@ def texts(
 ) -> Iterator[Written]:
     """Yield the text of every slot of a drawing, or of those in a part of it, with its kind."""
     picture = drawing.picture
-    shown = (overlay or Overlay()) if drawing.options.live else None
+    shown = (overlay or Overlay()) if drawing.options.has_numbers else None
     all_texts: list[Written] = []
     for edge in drawing.graph.edges:
         if label := picture.labels.get(edge.name):
@@ -99,7 +105,7 @@ def texts(
         slots = picture.cards[vertex.name]
         if any(_is_in(window, slot) for slot in slots):
             all_texts += _card_texts(
-                vertex, slots, _numbers(drawing, shown, vertex), line=drawing.line
+                vertex, slots, _numbers(drawing, shown, vertex), is_one_line=drawing.is_one_line
             )
     for written in all_texts:
         yield written._replace(text=plain(written.text)) if drawing.options.ascii else written
@@ -141,15 +147,19 @@ def _numbers(drawing: Drawing, overlay: Overlay | None, vertex: Vertex) -> Proce
 
 
 def _card_texts(
-    vertex: Vertex, slots: tuple[TextSlot, ...], numbers: ProcessorLive | None, *, line: bool
+    vertex: Vertex, slots: tuple[TextSlot, ...], numbers: ProcessorLive | None, *, is_one_line: bool
 ) -> Iterator[Written]:
     title, *inside = slots
     yield Written(title, vertex.title, TextKind.TITLE, vertex.name)
-    fixed: list[Row] = [] if line else [((row, Role.DIM),) for row in vertex.rows]
+    fixed: list[Row] = [] if is_one_line else [((row, Role.DIM),) for row in vertex.rows]
     height = len(inside) - len(fixed)
     rows: list[Row] = [()] * height
     if numbers and height == 1:
-        rows = [headline(numbers, vertex.trigger if line else "").row(inside[0].width - (not line))]
+        rows = [
+            headline(numbers, vertex.trigger if is_one_line else "").row(
+                inside[0].width - (not is_one_line)
+            )
+        ]
     elif numbers:
         rows[:_MOST_ROWS] = card_rows(numbers, inside[0].width - 1, min(height, _MOST_ROWS))
     for number, (slot, row) in enumerate(zip(inside, [*rows, *fixed], strict=True), 1):

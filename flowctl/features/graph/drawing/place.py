@@ -4,9 +4,9 @@ Positions are in units: a row in horizontal pictures, two columns in vertical on
 lines never touch. Every step solves one layer exactly: it keeps order and gaps, and minimises the
 sum of distances to the neighbours.
 
-`layering.py` defines mesh, item, bend and segment. A *pin* is where a segment touches its item. The
-*base* of an item is its position if the layer is packed tightly, and its *shift* is its distance
-from there. Shifts that never decrease along a layer keep order and gaps; `fit` finds the best.
+A pin is the position at which a segment of the `Mesh` touches its item. Each item starts from its
+position in a tightly packed layer, and is shifted from there. Shifts that never decrease along a
+layer keep order and gaps; `fit` finds the best shifts.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from flowctl.features.graph.drawing.layering import Mesh
 
 
 @dataclass
-class Places:
+class Positions:
     """The positions, in units."""
 
     start: list[int]
@@ -47,8 +47,8 @@ def place_mesh(
     *,
     centred: bool = False,
     tight: bool = False,
-) -> Places:
-    """Return places for a mesh whose layers are in order.
+) -> Positions:
+    """Return positions for a mesh whose layers are in order.
 
     `sizes` are the least sizes of the vertices, `extent` is what each segment's lower pin takes
     with its label, `gap` is left free between two vertices, `limit` is how many units there are
@@ -58,28 +58,30 @@ def place_mesh(
     """
     _order_pins(mesh)
     extent, overhangs = _free_last_labels(mesh, extent)
-    bends = len(mesh.above) - mesh.real
+    bends = len(mesh.above) - mesh.vertex_count
     size = [
-        *(_size_with_pins(mesh, item, sizes[item], extent) for item in range(mesh.real)),
+        *(_size_with_pins(mesh, item, sizes[item], extent) for item in range(mesh.vertex_count)),
         *[1] * bends,
     ]
-    places = Places([0] * len(size), size, [0] * len(mesh.upper), [0] * len(mesh.upper))
-    for item in range(mesh.real):
-        _spread(places.leave, mesh.below[item], size[item], [1] * len(mesh.below[item]))
-        _spread(places.enter, mesh.above[item], size[item], [extent[s] for s in mesh.above[item]])
+    positions = Positions([0] * len(size), size, [0] * len(mesh.upper), [0] * len(mesh.upper))
+    for item in range(mesh.vertex_count):
+        _spread(positions.leave, mesh.below[item], size[item], [1] * len(mesh.below[item]))
+        _spread(
+            positions.enter, mesh.above[item], size[item], [extent[s] for s in mesh.above[item]]
+        )
     if tight:
         limit = max(sum(size[item] + gap for item in layer) - gap for layer in mesh.layers)
     room = [limit - used for used in overhangs] if limit else []
-    _Solver(mesh, places, extent, gap, room).run(centred=centred)
-    return places
+    _Solver(mesh, positions, extent, gap, room).run(centred=centred)
+    return positions
 
 
 def _order_pins(mesh: Mesh) -> None:
     position = [0] * len(mesh.above)
     for layer in mesh.layers:
-        for place, item in enumerate(layer):
-            position[item] = place
-    for item in range(mesh.real):
+        for index, item in enumerate(layer):
+            position[item] = index
+    for item in range(mesh.vertex_count):
         mesh.above[item].sort(key=lambda s: (position[mesh.upper[s]], mesh.edge[s]))
         mesh.below[item].sort(key=lambda s: (position[mesh.lower[s]], mesh.edge[s]))
 
@@ -121,42 +123,46 @@ class _Solver:
     """The sweeps over the layers."""
 
     def __init__(
-        self, mesh: Mesh, places: Places, extent: Sequence[int], gap: int, room: list[int]
+        self, mesh: Mesh, positions: Positions, extent: Sequence[int], gap: int, room: list[int]
     ) -> None:
         self.mesh = mesh
-        self.places = places
+        self.positions = positions
         self.extent = extent
         self.gap = gap
         self.room = room
-        real = mesh.real
+        vertex_count = mesh.vertex_count
         # Long edges should be straight: their bends get the greatest weight.
         self.weight = [
             1
-            + (mesh.upper[s] >= real)
-            + 2 * (mesh.upper[s] >= real and mesh.lower[s] >= real)
-            + (mesh.lower[s] >= real)
+            + (mesh.upper[s] >= vertex_count)
+            + 2 * (mesh.upper[s] >= vertex_count and mesh.lower[s] >= vertex_count)
+            + (mesh.lower[s] >= vertex_count)
             for s in range(len(mesh.upper))
         ]
-        self.bases = [self._pack(layer) for layer in mesh.layers]
+        self.packed_starts = [self._pack(layer) for layer in mesh.layers]
 
     def _pack(self, layer: list[int]) -> list[int]:
         """Return the positions of the items of a layer if they are as close as possible."""
-        bases = []
+        packed_starts = []
         here = 0
         for number, item in enumerate(layer):
-            if number and item < self.mesh.real and layer[number - 1] < self.mesh.real:
+            if (
+                number
+                and item < self.mesh.vertex_count
+                and layer[number - 1] < self.mesh.vertex_count
+            ):
                 here += self.gap
-            bases.append(here)
-            here += self.places.size[item]
-        return bases
+            packed_starts.append(here)
+            here += self.positions.size[item]
+        return packed_starts
 
     def run(self, *, centred: bool) -> None:
         """Sweep down and up, then consider both sides."""
-        for layer, bases in zip(self.mesh.layers, self.bases, strict=True):
-            for item, base in zip(layer, bases, strict=True):
-                self.places.start[item] = base
+        for layer, packed_starts in zip(self.mesh.layers, self.packed_starts, strict=True):
+            for item, packed_start in zip(layer, packed_starts, strict=True):
+                self.positions.start[item] = packed_start
         numbers = range(len(self.mesh.layers))
-        rounds = 3 if len(self.places.start) < 1500 else 1
+        rounds = 3 if len(self.positions.start) < 1500 else 1
         sweeps = [(number, True, False) for number in numbers]
         sweeps += [(number, False, True) for number in reversed(numbers)]
         last = [(number, True, True) for number in [*numbers, *reversed(numbers)]]
@@ -171,38 +177,40 @@ class _Solver:
 
     def _place_layer(self, number: int, *, above: bool, below: bool) -> None:
         layer = self.mesh.layers[number]
-        bases = self.bases[number]
-        start = self.places.start
+        packed_starts = self.packed_starts[number]
+        start = self.positions.start
         preferences = []
-        for item, base in zip(layer, bases, strict=True):
-            preference = self._preferred_places(item, base, above=above, below=below)
-            preferences.append(preference or [start[item] - base])
+        for item, packed_start in zip(layer, packed_starts, strict=True):
+            preference = self._preferred_shifts(item, packed_start, above=above, below=below)
+            preferences.append(preference or [start[item] - packed_start])
         shifts = fit(preferences)
         if self.room:
-            most = max(0, self.room[number] - bases[-1] - self.places.size[layer[-1]])
+            most = max(0, self.room[number] - packed_starts[-1] - self.positions.size[layer[-1]])
             shifts = [min(max(shift, 0), most) for shift in shifts]
-        for item, base, shift in zip(layer, bases, shifts, strict=True):
-            start[item] = base + shift
+        for item, packed_start, shift in zip(layer, packed_starts, shifts, strict=True):
+            start[item] = packed_start + shift
 
     def _move_pins_of(self, number: int) -> None:
         for item in self.mesh.layers[number]:
-            if item < self.mesh.real:
+            if item < self.mesh.vertex_count:
                 self._move_pins(item)
 
-    def _preferred_places(self, item: int, base: int, *, above: bool, below: bool) -> list[int]:
+    def _preferred_shifts(
+        self, item: int, packed_start: int, *, above: bool, below: bool
+    ) -> list[int]:
         mesh = self.mesh
-        places = self.places
+        positions = self.positions
         preferences = list[int]()
-        start = places.start
-        leave = places.leave
-        enter = places.enter
+        start = positions.start
+        leave = positions.leave
+        enter = positions.enter
         if above:
             for s in mesh.above[item]:
-                preferred = start[mesh.upper[s]] + leave[s] - enter[s] - base
+                preferred = start[mesh.upper[s]] + leave[s] - enter[s] - packed_start
                 preferences += [preferred] * self.weight[s]
         if below:
             for s in mesh.below[item]:
-                preferred = start[mesh.lower[s]] + enter[s] - leave[s] - base
+                preferred = start[mesh.lower[s]] + enter[s] - leave[s] - packed_start
                 preferences += [preferred] * self.weight[s]
         preferences.sort()
         return preferences
@@ -210,22 +218,22 @@ class _Solver:
     def _move_pins(self, item: int) -> None:
         """Align the pins of a card with their lines, within its sides."""
         mesh = self.mesh
-        places = self.places
-        start = places.start[item]
-        room = places.size[item] - 2
+        positions = self.positions
+        start = positions.start[item]
+        room = positions.size[item] - 2
         below = mesh.below[item]
         above = mesh.above[item]
         if below and room > len(below):
-            preferred = [places.below(mesh, s) - start for s in below]
-            _slide(places.leave, below, preferred, [1] * len(below), room)
+            preferred = [positions.below(mesh, s) - start for s in below]
+            _slide(positions.leave, below, preferred, [1] * len(below), room)
         if above:
             extent = [self.extent[s] for s in above]
             if room > sum(extent):
-                preferred = [places.above(mesh, s) - start for s in above]
-                _slide(places.enter, above, preferred, extent, room)
+                preferred = [positions.above(mesh, s) - start for s in above]
+                _slide(positions.enter, above, preferred, extent, room)
 
     def _to_the_edge(self) -> None:
-        start = self.places.start
+        start = self.positions.start
         least = min(start, default=0)
         for item in range(len(start)):
             start[item] -= least
@@ -234,19 +242,22 @@ class _Solver:
 def _slide(
     pins: list[int], segments: list[int], preferred: list[int], extent: list[int], room: int
 ) -> None:
-    """Move pins as near to their preferred places as their order and `room` allow."""
+    """Move pins as near to their preferred positions as their order and `room` allow."""
     if len(segments) == 1:
         pins[segments[0]] = min(max(preferred[0], 1), room + 1 - extent[0])
         return
-    bases = []
+    packed_starts = []
     here = 1
     for width in extent:
-        bases.append(here)
+        packed_starts.append(here)
         here += width
     most = room + 1 - here
-    preferences = [[preferred - base] for preferred, base in zip(preferred, bases, strict=True)]
-    for segment, base, shift in zip(segments, bases, fit(preferences), strict=True):
-        pins[segment] = base + min(max(shift, 0), most)
+    preferences = [
+        [preferred - packed_start]
+        for preferred, packed_start in zip(preferred, packed_starts, strict=True)
+    ]
+    for segment, packed_start, shift in zip(segments, packed_starts, fit(preferences), strict=True):
+        pins[segment] = packed_start + min(max(shift, 0), most)
 
 
 def fit(preferences: Sequence[list[int]]) -> list[int]:

@@ -1,7 +1,7 @@
 """Renders a layout as characters: first the static picture, then texts into reserved slots.
 
-A *card* is the box of a vertex, a *wire* the line of an edge, and its *pin* the cell in the border
-of the card where it starts. A *live* picture has slots for measurements; a *still* one has none.
+Each vertex is drawn as a box (card), and each edge as a `Wire` that starts at a cell in the border
+of the card (pin).
 """
 
 from __future__ import annotations
@@ -54,8 +54,8 @@ class Picture(Struct, frozen=True, kw_only=True):
     """Slots by vertex: for its name, and then one per line of its card."""
 
 
-def paint(graph: Graph, layout: Layout, glyphs: Glyphs, *, live: bool = False) -> Picture:
-    """Render a layout without texts; a `live` one has slots for measurements."""
+def paint(graph: Graph, layout: Layout, glyphs: Glyphs, *, has_numbers: bool = False) -> Picture:
+    """Render a layout without texts; with `has_numbers` it has slots for measurements."""
     canvas = [[" "] * layout.width for _ in range(layout.height)]
     wires = [(edge, layout.wires[edge.name]) for edge in graph.edges]
     # Horizontal, then vertical, then corners: where two lines cross, the horizontal one has the
@@ -70,19 +70,25 @@ def paint(graph: Graph, layout: Layout, glyphs: Glyphs, *, live: bool = False) -
         _paint_box(canvas, box, glyphs)
     for _, wire in wires:
         _paint_ends(canvas, wire, layout, glyphs)
-    if not live:
+    if not has_numbers:
         _paint_notes(
             canvas, [layout.boxes[vertex.name] for vertex in graph.vertices if vertex.note]
         )
     for frame in layout.frames:
         _paint_frame(canvas, frame, glyphs.frame)
     labels = _label_slots(wires, layout, glyphs)
-    slots = partial(_live_slots, titles=title_widths(graph)) if live else _still_slots
+    slots = (
+        partial(_slots_with_numbers, titles=title_widths(graph))
+        if has_numbers
+        else _slots_without_numbers
+    )
     return Picture(
         layout=layout,
         rows=tuple(["".join(row) for row in canvas]),
         labels=labels,
-        captions=_caption_slots(canvas, labels) if live and layout.orient is Orient.LR else {},
+        captions=_caption_slots(canvas, labels)
+        if has_numbers and layout.orient is Orient.LR
+        else {},
         cards={vertex.name: slots(vertex, layout.boxes[vertex.name]) for vertex in graph.vertices},
     )
 
@@ -202,14 +208,14 @@ def _label_slots(
 ) -> dict[str, TextSlot]:
     if not layout.label:
         return {}
-    flat = layout.orient is Orient.LR
+    is_horizontal = layout.orient is Orient.LR
     return {
         edge.name: TextSlot(
             x=wire.label.x,
             y=wire.label.y,
             width=layout.label,
-            fill=stroke(edge, wire, glyphs).across if flat else " ",
-            middle=flat,
+            fill=stroke(edge, wire, glyphs).across if is_horizontal else " ",
+            middle=is_horizontal,
         )
         for edge, wire in wires
     }
@@ -236,7 +242,7 @@ def _caption_slots(
     return captions
 
 
-def _still_slots(vertex: Vertex, box: Box) -> tuple[TextSlot, ...]:
+def _slots_without_numbers(vertex: Vertex, box: Box) -> tuple[TextSlot, ...]:
     """Return slots in the middle of a card for its name and its rows."""
     count = 1 if box.height == 1 else min(1 + len(vertex.rows), box.height - 2)
     top = box.y + (box.height - count) // 2
@@ -246,7 +252,9 @@ def _still_slots(vertex: Vertex, box: Box) -> tuple[TextSlot, ...]:
     )
 
 
-def _live_slots(vertex: Vertex, box: Box, titles: Mapping[str, int]) -> tuple[TextSlot, ...]:
+def _slots_with_numbers(
+    vertex: Vertex, box: Box, titles: Mapping[str, int]
+) -> tuple[TextSlot, ...]:
     """Return a slot in the border for the name, and one for each line; or both between brackets."""
     name = titles[vertex.name] if box.height == 1 else len(vertex.title)
     if box.height == 1:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from flowctl.features.graph.drawing.cursor import runs
 from flowctl.features.graph.drawing.labels import Level
-from flowctl.features.graph.drawing.layout import Layout, Orient, parts
+from flowctl.features.graph.drawing.layout import Layout, Orient, components
 from flowctl.features.graph.drawing.picture import Drawing, PictureOptions, draw, text
 from flowctl.features.graph.drawing.renderer import Picture
 from flowctl.features.monitoring.rules.build import Edge, Graph
@@ -44,12 +44,12 @@ def sheets(
     graph: Graph, options: PictureOptions, seed: Mapping[str, float] | None = None
 ) -> tuple[GraphSheet, ...]:
     """Divide a graph into drawings that fit the width; a single one if the whole graph fits."""
-    whole = draw(graph, options, seed)
-    if not options.width or whole.layout.width <= options.width or options.orient is Orient.TB:
-        return (GraphSheet(whole),)
+    unwrapped = draw(graph, options, seed)
+    if not options.width or unwrapped.layout.width <= options.width or options.orient is Orient.TB:
+        return (GraphSheet(unwrapped),)
     narrow: list[Graph] = []
     wrapped: list[GraphSheet] = []
-    for names, edges in parts(graph):
+    for names, edges in components(graph):
         part = _subgraph(graph, set(names), edges)
         sheet = _sheet_of(part, options, seed)
         if sheet.cuts:

@@ -1,7 +1,6 @@
 """A network with its draft in one picture: what the draft adds, changes and removes. Pure.
 
-A *draft* is a network with edits that are not applied yet (`recipe/editing/draft.py`). `live` is
-the stored network, and an `Item` is a box or a line of the picture.
+A `Draft` has the edits that are not applied yet. An `Item` is a box or a line of the picture.
 """
 
 from __future__ import annotations
@@ -45,28 +44,28 @@ def empty_topology(network: str, now: datetime) -> Topology:
     return topology_of(NetworkSpec(name=network), now)
 
 
-def combine(live: Topology, draft: Draft | None) -> Topology:
+def combine(stored: Topology, draft: Draft | None) -> Topology:
     """Return a network as its draft describes it, with the objects that the draft removes."""
     if draft is None:
-        return live
+        return stored
     if draft.names:
-        live = _apply_renames(live, draft)
-    drafted = topology_of(_changed_only(live, draft.spec), live.network.created_at)
+        stored = _apply_renames(stored, draft)
+    drafted = topology_of(_changed_only(stored, draft.spec), stored.network.created_at)
     return replace(
-        live,
-        processors=_merge(live.processors, drafted.processors),
-        sockets=_merge(live.sockets, drafted.sockets),
-        plugs=_merge(live.plugs, drafted.plugs),
+        stored,
+        processors=_merge(stored.processors, drafted.processors),
+        sockets=_merge(stored.sockets, drafted.sockets),
+        plugs=_merge(stored.plugs, drafted.plugs),
     )
 
 
-def _changed_only(live: Topology, spec: NetworkSpec) -> NetworkSpec:
+def _changed_only(stored: Topology, spec: NetworkSpec) -> NetworkSpec:
     """Return a network with only those processors and plugs that are new or differ.
 
     Building the record of each takes time.
     """
-    processors = {record.name: record.spec for record in live.processors}
-    plugs = {record.name: record.spec for record in live.plugs}
+    processors = {record.name: record.spec for record in stored.processors}
+    plugs = {record.name: record.spec for record in stored.plugs}
     return replace(
         spec,
         processors=tuple(
@@ -82,25 +81,25 @@ def _changed_only(live: Topology, spec: NetworkSpec) -> NetworkSpec:
     )
 
 
-def _apply_renames(live: Topology, draft: Draft) -> Topology:
+def _apply_renames(stored: Topology, draft: Draft) -> Topology:
     """Return a network in which renamed processors have their new names."""
-    known = topology_of(draft.start, live.network.created_at)
+    known = topology_of(draft.start, stored.network.created_at)
 
     def choose(present: Iterable[R], renamed: Iterable[R]) -> tuple[R, ...]:
         records = {record.name: record for record in present}
         return tuple(records.get(record.name, record) for record in renamed)
 
     return replace(
-        live,
-        processors=choose(live.processors, known.processors),
-        sockets=choose(live.sockets, known.sockets),
-        plugs=choose(live.plugs, known.plugs),
+        stored,
+        processors=choose(stored.processors, known.processors),
+        sockets=choose(stored.sockets, known.sockets),
+        plugs=choose(stored.plugs, known.plugs),
     )
 
 
-def _merge(live: Iterable[R], drafted: Iterable[R]) -> tuple[R, ...]:
+def _merge(stored: Iterable[R], drafted: Iterable[R]) -> tuple[R, ...]:
     """Return the records of a network with the specs of its draft."""
-    records = {record.name: record for record in live}
+    records = {record.name: record for record in stored}
     for record in drafted:
         known = records.get(record.name)
         records[record.name] = replace(known, spec=record.spec) if known else record

@@ -1,9 +1,8 @@
 """The graph of a network with the draft of its user, and what a trial run of it did.
 
-A *draft* is a network with edits that are not applied yet (`recipe/editing/draft.py`). A *trial*
-runs it on this machine with a test message. Both are shown as *notes*, which replace the numbers on
-cards and lines. `features/editor` edits and runs the draft, and calls `draft_changed` and
-`trial_changed`. `graphview.py` defines card, item, sketch and hops.
+A `Trial` runs the `Draft` on this machine with a test message. Both are shown as `notes`, which
+replace the numbers on boxes and lines. `features/editor` edits and runs the draft, and calls
+`draft_changed` and `trial_changed`.
 """
 
 from __future__ import annotations
@@ -56,7 +55,7 @@ _SHOWN = 12
 class NetworkSnapshot(GraphSnapshot):
     """A network at one moment, drawn with its draft."""
 
-    live: Topology
+    stored: Topology
     """The network without the draft."""
     spec: NetworkSpec
     """The network as a draft can be based on it, at this revision; 0 if it does not exist."""
@@ -97,7 +96,7 @@ class DraftedView(GraphView):
         if changes := drafts.describe_merge(before, draft):
             self.main_screen.show_message(f"merged from the network: {changes}", Tone.NOTE)
         if draft is not snapshot.draft:
-            shown = drafted_graph.combine(snapshot.live, draft)
+            shown = drafted_graph.combine(snapshot.stored, draft)
             drawn = sketch_graph(
                 shown, self.graph_request(), self.graph_widget.sketch or snapshot.sketch
             )
@@ -114,9 +113,9 @@ class DraftedView(GraphView):
         self.marked = frozenset()
         if self.reading.at is not None:
             self.display_reading()
-        if self._pending_item is not None and self.hops:  # the item is outside of the drawn part
-            self.hops = 0
-            self.middle = ""
+        if self._pending_item is not None and self.radius:  # the item is outside of the drawn part
+            self.radius = 0
+            self.center_card = ""
             self.redraw()
             self.go_to(self._pending_item)
         if self.draft:  # the picture shows it already
@@ -169,10 +168,10 @@ class DraftedView(GraphView):
         if self.trial and self.trial.ending is None:
             labels = {"graph.try": "cancel"}
         cockpit = self.main_screen.cockpit
-        known = [
+        key_hints = [
             (cockpit.keymap.key_label(cockpit.registry[name]), labels[name]) for name in labels
         ]
-        keys = known if self.draft else [key for key in known if key[1] != "apply"]
+        keys = key_hints if self.draft else [key for key in key_hints if key[1] != "apply"]
         left = self.size.width - sum(size(chip.text) for chip in chips) - 3
         return [*chips, Span("  "), *hints_within(keys, left)]
 
@@ -231,8 +230,8 @@ class DraftedView(GraphView):
                 self.draft_changed()
                 return
             key = screen.cockpit.keymap.key_label(screen.cockpit.registry["undo"])
-            again = f"; {key} restores it" if draft.steps else ""
-            screen.show_message(f"draft discarded: nothing was changed{again}")
+            restore_hint = f"; {key} restores it" if draft.steps else ""
+            screen.show_message(f"draft discarded: nothing was changed{restore_hint}")
             if draft.steps:
                 screen.action_runner.undo_with(restore)
             self.draft_changed()

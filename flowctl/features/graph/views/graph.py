@@ -1,8 +1,8 @@
 """The live graph of a network, with navigation, zoom, bottleneck, operations and the draft.
 
 The base classes add one job each: `GraphView` draws and has the cursor, `DraftedView` shows the
-user's draft, and `PanelledView` the panels below. `graphview.py` defines card, item, sketch and
-hops. This class reads the data, and returns the object under the cursor.
+user's draft, and `PanelledView` the panels below. This class reads the data, and returns the object
+under the cursor.
 """
 
 from __future__ import annotations
@@ -136,24 +136,28 @@ class Graph(PanelledView):
         def read(control: Control) -> NetworkSnapshot:
             nonlocal last, spec, revision
             names = [network.name for network in networks.list_networks(control)]
-            known = [*names, *kept]
+            network_names = [*names, *kept]
             # A network that another user adds must not replace the one that is being edited.
-            name = network or (spec.name if spec.name in known else next(iter(known), ""))
-            live = drafted_graph.empty_topology(name, control.clock.now())
+            name = network or (
+                spec.name if spec.name in network_names else next(iter(network_names), "")
+            )
+            stored = drafted_graph.empty_topology(name, control.clock.now())
             reading = _NO_NUMBERS
             # A network may exist only as a draft; any other unknown name raises `NotFound` here.
             if name in names or (name and name not in kept):
-                live = with_sends(control, networks.topology(control, name))
-                reading = meter.measure(control, live)
-                if (spec.name, revision) != (name, live.network.revision):
+                stored = with_sends(control, networks.topology(control, name))
+                reading = meter.measure(control, stored)
+                if (spec.name, revision) != (name, stored.network.revision):
                     spec, revision = recipes.present(control, name)
             else:
                 spec = NetworkSpec(name=name)
                 revision = 0
             draft = kept.get(name)
-            topology = drafted_graph.combine(live, draft)
+            topology = drafted_graph.combine(stored, draft)
             last = sketch_graph(topology, request, last)
-            return NetworkSnapshot(topology, reading, last, len(names), live, spec, revision, draft)
+            return NetworkSnapshot(
+                topology, reading, last, len(names), stored, spec, revision, draft
+            )
 
         return read
 
@@ -163,7 +167,9 @@ class Graph(PanelledView):
     def recipe(self) -> str:
         """The name of the recipe file that manages the network; empty if there is none."""
         return (
-            Path(recipe_files.source_file(self.snapshot.live.network)).name if self.snapshot else ""
+            Path(recipe_files.source_file(self.snapshot.stored.network)).name
+            if self.snapshot
+            else ""
         )
 
     def target(self) -> Target | None:
@@ -245,8 +251,8 @@ class Graph(PanelledView):
             spans.append(Span(f" (1 of {networks}, @ selects)", Tone.DIM))
         if drawn.request.focus:
             distance = plural(drawn.request.hops, "step" if drawn.graph.of_tasks else "plug")
-            middle = card_name(snapshot.topology, drawn.request.focus)
-            spans.append(Span(f" within {distance} of {middle}", Tone.WARN))
+            center_card = card_name(snapshot.topology, drawn.request.focus)
+            spans.append(Span(f" within {distance} of {center_card}", Tone.WARN))
         if self._searched:
             none = Span("" if self.graph_widget.highlighted else " no match", Tone.WARN)
             spans += [Span(" /"), Span(self._searched, Tone.MATCH), none]
@@ -259,8 +265,8 @@ class Graph(PanelledView):
         arguments = ["flowctl", "graph", self.seen.topology.network.name, "--live"]
         if self.seen.sketch.zoom is Zoom.SOCKETS and not self.seen.sketch.graph.of_tasks:
             arguments.append("--sockets")
-        if self.hops:
-            arguments += ["--focus", self.middle, "--hops", str(self.hops)]
+        if self.radius:
+            arguments += ["--focus", self.center_card, "--hops", str(self.radius)]
         if self.orient:
             arguments += ["--orient", str(self.orient)]
         return line(*arguments)
@@ -269,9 +275,9 @@ class Graph(PanelledView):
 
     def _reach(self, item: Item) -> None:
         """Select an item that may be outside of the drawn part or zoom."""
-        if self.hops or (self.zoom is Zoom.SOCKETS and not item.is_edge):
-            self.hops = 0
-            self.middle = ""
+        if self.radius or (self.zoom is Zoom.SOCKETS and not item.is_edge):
+            self.radius = 0
+            self.center_card = ""
             self.zoom = None if self.zoom is Zoom.SOCKETS else self.zoom
             self._pending_item = item
             self.redraw()
@@ -335,14 +341,16 @@ class Graph(PanelledView):
 
         The card of a copy is the processor that stands for its network.
         """
-        known = self.seen.topology.processors if self.seen else ()
-        origin = next((record.spec.original for record in known if record.name == processor), None)
+        processors = self.seen.topology.processors if self.seen else ()
+        origin = next(
+            (record.spec.original for record in processors if record.name == processor), None
+        )
         return origin.user if origin else processor
 
     def _embedded_network(self, processor: str) -> str:
         """Return the network that a processor stands for; empty for others."""
-        known = self.seen.topology.processors if self.seen else ()
-        return next((record.spec.network for record in known if record.name == processor), "")
+        processors = self.seen.topology.processors if self.seen else ()
+        return next((record.spec.network for record in processors if record.name == processor), "")
 
     def do_bottleneck(self) -> None:
         """Select the bottleneck, and show its cause."""
@@ -362,9 +370,9 @@ class Graph(PanelledView):
         snapshot = self.seen
         return problems(drawn.graph, snapshot.reading.overlay) if drawn and snapshot else []
 
-    def way(self, drawn: RenderedGraph) -> list[Item]:
+    def items_in_order(self, drawn: RenderedGraph) -> list[Item]:
         """Order the items so that `n` leads from one without a problem to a failing card first."""
-        items = super().way(drawn)
+        items = super().items_in_order(drawn)
         snapshot = self.seen
         if snapshot is None or self._searched:
             return items

@@ -2,8 +2,8 @@
 
 Nothing is shown by color alone: the selection has heavy lines, and problems have a sign and a word.
 
-A *card* is the box of a processor or socket, a *wire* the line between two, and an `Item` either.
-The `Overlay` has the numbers. The *window* is the part of the drawing that is on the screen.
+An `Item` is a box (card) or a line (wire), and the `Overlay` has their numbers. `Scene.window` is
+the part of the drawing that is on the screen.
 """
 
 from __future__ import annotations
@@ -168,7 +168,7 @@ def _spans(scene: Scene, written: Written) -> list[Span]:
 
 def _title_tone(scene: Scene, item: Item) -> Tone:
     if item == scene.cursor:  # a card of one line has no frame that could show the selection
-        return Tone.HERE if scene.drawing.line else Tone.TITLE
+        return Tone.HERE if scene.drawing.is_one_line else Tone.TITLE
     if _is_dimmed(scene, item):
         return Tone.DIM
     return Tone.MATCH if item in scene.highlighted and not scene.dims_others else Tone.STRONG

@@ -1,8 +1,8 @@
 """The widget that shows a graph: its drawing, the visible part and the cursor.
 
-The *sketch* is the drawing without numbers (`graph_zoom.py`), and the *overlay* has the numbers.
-The view sets both, and the notes and highlights that `Scene` describes. The cursor is an `Item`: a
-line, or a *card*, the box of a processor or socket. The visible part follows the cursor.
+`sketch` is the drawing without numbers (`graph_zoom.py`), and `overlay` has the numbers. The view
+sets both, and the notes and highlights that `Scene` describes. The cursor is an `Item`: a line, or
+the card (box) of a processor or socket. The visible part follows the cursor.
 """
 
 from __future__ import annotations
@@ -75,9 +75,11 @@ class GraphWidget(Scrollable):
         before = self.sketch
         self.sketch = sketch
         if self.cursor is None or not self._is_drawn(self.cursor):
-            near = neighbours(before.graph, self.cursor) if before and self.cursor else []
+            former_neighbours = (
+                neighbours(before.graph, self.cursor) if before and self.cursor else []
+            )
             order = in_order(sketch.graph, sketch.drawing.layout)
-            self.cursor = next(filter(self._is_drawn, (*near, *order)), None)
+            self.cursor = next(filter(self._is_drawn, (*former_neighbours, *order)), None)
 
     def _is_drawn(self, item: Item) -> bool:
         assert self.sketch is not None
@@ -144,7 +146,7 @@ class GraphWidget(Scrollable):
         right = box is None or box.x - self.left < self.size.width / 2
         below = box is None or box.y - self.top < self.size.height / 2
         framed = _frame(small, wide)
-        places = [
+        corners = [
             Box(
                 x=self.size.width - wide - 2 if at_right else 0,
                 y=self.size.height - len(framed) if at_bottom else 0,
@@ -154,10 +156,10 @@ class GraphWidget(Scrollable):
             for at_right in (right, not right)
             for at_bottom in (below, not below)
         ]
-        chosen = next(filter(self._has_no_card, places), None)
+        chosen = next(filter(self._has_no_card, corners), None)
         if chosen is None and scene.drawing.graph.of_tasks:  # it would hide a part of their table
             return lines
-        chosen = chosen or places[0]
+        chosen = chosen or corners[0]
         lines = lines + [EMPTY] * (self.size.height - len(lines))
         for number, line in enumerate(framed, chosen.y):
             lines[number] = _over(lines[number], line, chosen.x, chosen.width)
@@ -218,11 +220,11 @@ class GraphWidget(Scrollable):
         boxes = self.sketch.drawing.layout.boxes
         ahead = [name for name, box in boxes.items() if (box.y - here.y) * part > 0]
         if ahead:
-            near = min(
+            nearest_card = min(
                 ahead,
                 key=lambda name: abs(boxes[name].y - target_y) + abs(boxes[name].x - here.x) / 8,
             )
-            self.go(Item(near))
+            self.go(Item(nearest_card))
 
     def on_resize(self) -> None:
         """Report the new size."""

@@ -44,7 +44,7 @@ class Zoom(IntEnum):
     SOCKETS = 3
 
 
-_LINE: dict[Zoom | None, bool] = {Zoom.BOXES: True, Zoom.CARDS: False}
+_IS_ONE_LINE: dict[Zoom | None, bool] = {Zoom.BOXES: True, Zoom.CARDS: False}
 """Whether cards have one line; None for what fits."""
 
 
@@ -110,7 +110,7 @@ def sketch(
     if not request.focus:
         seeds = {**seeds, grain: drawing.layout.order}
     if zoom is None:
-        zoom = Zoom.BOXES if drawing.line else Zoom.CARDS
+        zoom = Zoom.BOXES if drawing.is_one_line else Zoom.CARDS
     return RenderedGraph(request, zoom, drawing, seeds)
 
 
@@ -128,21 +128,23 @@ def _best_drawing(
 ) -> Drawing:
     """Return a drawing that fits, else the one that needs the least scrolling."""
     few = len(shape.vertices) <= FEW
-    whole = PictureOptions(
+    full_options = PictureOptions(
         width=request.width,
         height=request.height,
         orient=request.orient,
         ascii=request.ascii,
-        live=True,
+        has_numbers=True,
         level=request.level,
-        line=_LINE.get(request.zoom),
+        is_one_line=_IS_ONE_LINE.get(request.zoom),
         rows=3 if request.noted else MOST_ROWS,
         spread=spread,
     )
     if few:
-        for options in _attempts(whole, noted=request.noted and not shape.of_tasks):
+        for options in _attempts(full_options, noted=request.noted and not shape.of_tasks):
             drawing = draw(shape, options, seed)
-            if _fits(drawing, request) and (options is whole or drawing.level is not Level.NONE):
+            if _fits(drawing, request) and (
+                options is full_options or drawing.level is not Level.NONE
+            ):
                 return drawing
             # The order is computed once; all other attempts keep it.
             seed = seed or drawing.layout.order
@@ -151,14 +153,14 @@ def _best_drawing(
             width=request.width,
             orient=Orient.TB,
             ascii=request.ascii,
-            live=True,
-            line=True,
+            has_numbers=True,
+            is_one_line=True,
             level=request.level or Level.RATE,
             columns=_STATE_OF_TASK,
         )
         drawings = [draw(shape, table, seed)]
         if can_wrap(shape) and request.orient is None and request.width:
-            drawings.append(draw(shape, structs.replace(whole, in_bands=True), seed))
+            drawings.append(draw(shape, structs.replace(full_options, in_bands=True), seed))
         return min(drawings, key=lambda d: (d.layout.width > request.width, d.layout.height))
     large = [draw(shape, options, seed) for options in _large(request, few=few)]
     # A screen that scrolls only up and down cuts no names.
@@ -176,19 +178,19 @@ def _attempts(whole: PictureOptions, *, noted: bool) -> Iterator[PictureOptions]
 
     Notes need labels, and wide cards if the picture has to turn for them.
     """
-    if noted and not whole.line:
-        yield structs.replace(whole, orient=whole.orient or Orient.LR, line=False)
-        yield structs.replace(whole, columns=_NOTED, line=False)
+    if noted and not whole.is_one_line:
+        yield structs.replace(whole, orient=whole.orient or Orient.LR, is_one_line=False)
+        yield structs.replace(whole, columns=_NOTED, is_one_line=False)
     yield whole
 
 
 def _large(request: GraphRequest, *, few: bool) -> Iterator[PictureOptions]:
     """Yield drawings that may be larger than the screen, which then scrolls."""
-    chosen = _LINE.get(request.zoom)
+    chosen = _IS_ONE_LINE.get(request.zoom)
     line_choices = [False, True] if chosen is None and few else [bool(chosen)]
     possible_orients = list(Orient) if few else [Orient.LR]
     orients = [request.orient] if request.orient else possible_orients
-    for line in line_choices:
+    for is_one_line in line_choices:
         for orient in orients:
             # A vertical drawing gives up detail to fit the width, so that it scrolls only up and
             # down.
@@ -199,10 +201,10 @@ def _large(request: GraphRequest, *, few: bool) -> Iterator[PictureOptions]:
                 width=width,
                 orient=orient,
                 ascii=request.ascii,
-                live=True,
-                line=line,
+                has_numbers=True,
+                is_one_line=is_one_line,
                 level=level,
-                columns=0 if line else 21,
+                columns=0 if is_one_line else 21,
             )
 
 

@@ -2,9 +2,8 @@
 
 Subclasses read the data, describe the objects and choose those that `n` goes to.
 
-A *card* is the box of a processor or socket. An *item* is a card or a line. The *sketch* is the
-drawing without numbers (`graph_zoom.py`); a new one is made only if the network, the size or an
-option changes.
+The cursor is on an `Item`: a line, or the card (box) of a processor or socket. The drawing without
+numbers (`sketch`) is made again only if the network, the size or an option changes.
 """
 
 from __future__ import annotations
@@ -29,12 +28,12 @@ from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view import View
 from flowctl.tui.core.view_history import ViewPlace
 
-QUICK = 24
+MAX_QUICK_SOCKETS = 24
 """Maximum number of sockets for a layout in the thread of the screen.
 
 Larger networks are laid out by the reading thread.
 """
-_HOPS = (0, 1, 2, 3)
+_RADII = (0, 1, 2, 3)
 _LEVELS = {
     None: "as many numbers as fit",
     Level.FULL: "rates, waiting messages, and the time until empty or full",
@@ -109,14 +108,14 @@ class GraphView(View):
         inside = place.about is not None and place.about.kind in ("processor", "socket")
         self.zoom: Zoom | None = Zoom.SOCKETS if inside else None
         self.orient: Orient | None = None
-        self.middle = place.about.name if inside and place.about else ""
-        """With `hops`, the card whose neighbourhood is drawn."""
-        self.hops = 1 if inside else 0
-        """Only cards within so many plugs of `middle` are drawn; 0 draws all."""
+        self.center_card = place.about.name if inside and place.about else ""
+        """With `radius`, the card whose neighbourhood is drawn."""
+        self.radius = 1 if inside else 0
+        """Only cards within so many plugs of `center_card` are drawn; 0 draws all."""
         self.seen: GraphSnapshot | None = None
         """What is shown; None before the first data."""
-        self._searched = ""
-        first = place.filter or self.middle
+        self._search_text = ""
+        first = place.filter or self.center_card
         self._pending_item: Item | None = Item(first) if first else None
         """The item to select as soon as a drawing contains it."""
 
@@ -128,8 +127,8 @@ class GraphView(View):
             height=size.height,
             zoom=self.zoom,
             orient=self.orient,
-            focus=self.middle if self.hops else "",
-            hops=self.hops,
+            focus=self.center_card if self.radius else "",
+            hops=self.radius,
             ascii=self.main_screen.cockpit.ascii,
             level=self.level,
         )
@@ -167,7 +166,7 @@ class GraphView(View):
 
     @staticmethod
     def _is_quick(topology: Topology) -> bool:
-        return len(topology.sockets) <= QUICK
+        return len(topology.sockets) <= MAX_QUICK_SOCKETS
 
     def redraw(self) -> None:
         """Draw with the present options: at once if that is quick, else in the reading thread."""
@@ -185,8 +184,8 @@ class GraphView(View):
             "at": self.graph_widget.cursor or self._pending_item,
             "zoom": self.zoom,
             "orient": self.orient,
-            "middle": self.middle,
-            "hops": self.hops,
+            "center_card": self.center_card,
+            "radius": self.radius,
             "sketch": self.graph_widget.sketch,
             "level": self.level,
         }
@@ -197,8 +196,8 @@ class GraphView(View):
             self._pending_item = memory["at"]
             self.zoom = memory["zoom"]
             self.orient = memory["orient"]
-            self.middle = memory["middle"]
-            self.hops = memory["hops"]
+            self.center_card = memory["center_card"]
+            self.radius = memory["radius"]
             self.level = memory["level"]
             self.graph_widget.sketch = memory["sketch"]
 
@@ -212,7 +211,7 @@ class GraphView(View):
         """Return the items with problems."""
         return []
 
-    def way(self, drawn: RenderedGraph) -> list[Item]:
+    def items_in_order(self, drawn: RenderedGraph) -> list[Item]:
         """Return all items in the order in which `n` goes through them."""
         return in_order(drawn.graph, drawn.drawing.layout)
 
@@ -240,9 +239,9 @@ class GraphView(View):
         """Adapt the drawing to the new size."""
         self.redraw()
 
-    def do_walk(self, side: int) -> None:
+    def do_walk(self, side: Side) -> None:
         """Select the next item in a direction."""
-        self.graph_widget.walk(Side(side))
+        self.graph_widget.walk(side)
 
     def do_page(self, part: float) -> None:
         """Move by a part of the page."""
@@ -262,8 +261,8 @@ class GraphView(View):
     def do_zoom(self, step: int) -> None:
         """Zoom in or out."""
         drawn = self.graph_widget.sketch
-        near = drawn.zoom if drawn else Zoom.CARDS
-        new_zoom = Zoom(max(0, min(near + step, Zoom.SOCKETS)))
+        present_zoom = drawn.zoom if drawn else Zoom.CARDS
+        new_zoom = Zoom(max(0, min(present_zoom + step, Zoom.SOCKETS)))
         if new_zoom is self.zoom:
             self.main_screen.show_message(
                 "already at the closest zoom; Enter opens the object"
@@ -271,18 +270,22 @@ class GraphView(View):
                 else "already at the farthest zoom"
             )
             return
-        self._pending_item = self._selection_at_zoom(new_zoom, near)
+        self._pending_item = self._selection_at_zoom(new_zoom, present_zoom)
         self.zoom = new_zoom
         self.redraw()
         if self._pending_item is not None:
             self.go_to(self._pending_item)
 
-    def _selection_at_zoom(self, new_zoom: Zoom, near: Zoom) -> Item | None:
+    def _selection_at_zoom(self, new_zoom: Zoom, present_zoom: Zoom) -> Item | None:
         """Return the selected item as it is named at another zoom level."""
         item = self.graph_widget.cursor
-        if item is None or item.is_edge or (new_zoom is Zoom.SOCKETS) is (near is Zoom.SOCKETS):
+        if (
+            item is None
+            or item.is_edge
+            or (new_zoom is Zoom.SOCKETS) is (present_zoom is Zoom.SOCKETS)
+        ):
             return item
-        if near is Zoom.SOCKETS:
+        if present_zoom is Zoom.SOCKETS:
             return Item(processor_of(SocketName(item.name)))
         sockets = self.seen.topology.sockets if self.seen else ()
         names = [socket.name for socket in sockets if socket.processor == item.name]
@@ -294,12 +297,12 @@ class GraphView(View):
         drawn = self.graph_widget.sketch
         if item is None or drawn is None:
             return
-        if not self.hops or not self.middle:
+        if not self.radius or not self.center_card:
             edge = next(
                 (e for e in drawn.graph.edges if item.is_edge and e.name == item.name), None
             )
-            self.middle = edge.source if edge else item.name
-        self.hops = _HOPS[(self.hops + 1) % len(_HOPS)]
+            self.center_card = edge.source if edge else item.name
+        self.radius = _RADII[(self.radius + 1) % len(_RADII)]
         self._pending_item = item
         self.redraw()
         self.go_to(item)
@@ -313,8 +316,8 @@ class GraphView(View):
 
     def do_numbers(self) -> None:
         """Show more or less text on lines."""
-        known = list(_LEVELS)
-        self.level = known[(known.index(self.level) + 1) % len(known)]
+        levels = list(_LEVELS)
+        self.level = levels[(levels.index(self.level) + 1) % len(levels)]
         self.redraw()
         self.main_screen.show_message(f"lines show {_LEVELS[self.level]}")
 
@@ -323,11 +326,13 @@ class GraphView(View):
         drawn = self.graph_widget.sketch
         if drawn is None or self.graph_widget.cursor is None:
             return
-        candidates = list(self.graph_widget.highlighted) if self._searched else self.problems()
-        next_item = cycle(self.way(drawn), candidates, self.graph_widget.cursor, by)
+        candidates = list(self.graph_widget.highlighted) if self._search_text else self.problems()
+        next_item = cycle(self.items_in_order(drawn), candidates, self.graph_widget.cursor, by)
         if next_item is None:
-            message = f'no match for "{self._searched}"' if self._searched else "no problems found"
-            self.main_screen.show_message(message, Tone.WARN if self._searched else Tone.GOOD)
+            message = (
+                f'no match for "{self._search_text}"' if self._search_text else "no problems found"
+            )
+            self.main_screen.show_message(message, Tone.WARN if self._search_text else Tone.GOOD)
         else:
             self.graph_widget.go(next_item)
 
@@ -335,17 +340,21 @@ class GraphView(View):
 
     def search_start(self) -> str:
         """Return the present search."""
-        return self._searched
+        return self._search_text
 
     def search(self, text: str) -> None:
         """Mark the matches and select the first."""
-        self._searched = text
+        self._search_text = text
         drawn = self.graph_widget.sketch
         if drawn is None:
             return
-        low = text.lower()
-        matches = [Item(v.name) for v in drawn.graph.vertices if low and low in v.name.lower()]
-        matches += [Item(e.name, True) for e in drawn.graph.edges if low and low in e.name.lower()]
+        lowered = text.lower()
+        matches = [
+            Item(v.name) for v in drawn.graph.vertices if lowered and lowered in v.name.lower()
+        ]
+        matches += [
+            Item(e.name, True) for e in drawn.graph.edges if lowered and lowered in e.name.lower()
+        ]
         self.graph_widget.highlighted = frozenset(matches)
         if matches and self.graph_widget.cursor not in self.graph_widget.highlighted:
             self.graph_widget.go(matches[0])
@@ -354,13 +363,13 @@ class GraphView(View):
 
     def clear(self) -> bool:
         """End the search, or else show the whole network again."""
-        if self._searched:
+        if self._search_text:
             self.search("")
             return True
         inside = self.place.about is not None and self.place.about.kind != "network"
-        if self.hops and not inside:
-            self.hops = 0
-            self.middle = ""
+        if self.radius and not inside:
+            self.radius = 0
+            self.center_card = ""
             self._pending_item = self.graph_widget.cursor
             self.redraw()
             return True
@@ -384,7 +393,7 @@ WALKING = (
         "follow the line, or move right",
         Group.MOVE,
         "picture",
-        handler=on(GraphView, lambda view: view.do_walk(0)),
+        handler=on(GraphView, lambda view: view.do_walk(Side.RIGHT)),
     ),
     Action(
         "move.down",
@@ -392,7 +401,7 @@ WALKING = (
         "down",
         Group.MOVE,
         "picture",
-        handler=on(GraphView, lambda view: view.do_walk(1)),
+        handler=on(GraphView, lambda view: view.do_walk(Side.DOWN)),
     ),
     Action(
         "move.left",
@@ -400,7 +409,7 @@ WALKING = (
         "follow the line back, or move left",
         Group.MOVE,
         "picture",
-        handler=on(GraphView, lambda view: view.do_walk(2)),
+        handler=on(GraphView, lambda view: view.do_walk(Side.LEFT)),
     ),
     Action(
         "move.up",
@@ -408,7 +417,7 @@ WALKING = (
         "up",
         Group.MOVE,
         "picture",
-        handler=on(GraphView, lambda view: view.do_walk(3)),
+        handler=on(GraphView, lambda view: view.do_walk(Side.UP)),
     ),
     Action(
         "graph.next",

@@ -1,6 +1,6 @@
 """The items of a graph that have problems, and a description of one item in a line. Pure.
 
-An *item* is a line, or the box of a processor or socket. The key `n` goes to those with problems,
+An `Item` is a line, or the box of a processor or socket. The key `n` goes to those with problems,
 which are recognised by their color. The view of the past shows the description in its heading.
 """
 

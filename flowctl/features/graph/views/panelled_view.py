@@ -1,7 +1,7 @@
 """The graph of a network as a dashboard, with panels that follow the selection.
 
-The graph and each panel are *tiles* of a `Dashboard`; tiles with the same place are tabs. This
-module places them and decides when they read. `selection_panels.py` has their contents.
+The graph and each panel are tiles of a `Dashboard`; tiles in the same region are tabs. This module
+places them and decides when they read. `selection_panels.py` has their contents.
 """
 
 from __future__ import annotations
@@ -79,8 +79,10 @@ class PanelledView(DraftedView, Dashboard):
             lowest = dict(zip(("live log", "hosts"), columns(below, *shares), strict=False))
         top, rest = rows(area, self._graph_rows(area), 1.0)
         parts = columns(rest, *[1.0] * (min(3, len(names)) if _has_room(area, MEDIUM) else 1))
-        places = {name: parts[min(n, len(parts) - 1)] for n, name in enumerate(names)}
-        return {self.tile(name): at for name, at in {"graph": top, **places, **lowest}.items()}
+        panel_regions = {name: parts[min(n, len(parts) - 1)] for n, name in enumerate(names)}
+        return {
+            self.tile(name): at for name, at in {"graph": top, **panel_regions, **lowest}.items()
+        }
 
     def _graph_rows(self, area: Region) -> int:
         cards = len(self.seen.topology.processors) if self.seen else 0
@@ -203,7 +205,7 @@ class PanelledView(DraftedView, Dashboard):
     def _sheet(self) -> Sheet | None:
         return self._sheets.get(self.focused_tile.name)
 
-    def do_walk(self, side: int) -> None:
+    def do_walk(self, side: Side) -> None:
         """Scroll the focused panel up or down; otherwise select the next item."""
         if (sheet := self._sheet()) and side in (Side.UP, Side.DOWN):
             sheet.move(1 if side == Side.DOWN else -1)

@@ -1,8 +1,6 @@
 """The path of one run on the graph of its network, with running and waiting times.
 
-A *hop* is a processor, socket or plug that the run has passed, with its calls
-(`render/calls/paths.py`). `self.hops` is unrelated: it limits the drawn part of a `GraphView`, and
-0 draws all.
+A `Hop` is a processor, socket or plug that the run has passed, with its calls.
 """
 
 from __future__ import annotations
@@ -66,8 +64,8 @@ class Path(GraphView):
     def __init__(self, place: ViewPlace) -> None:
         super().__init__(place)
         self.zoom = None
-        self.middle = ""
-        self.hops = 0
+        self.center_card = ""
+        self.radius = 0
         self.graph_widget.dims_others = True
         self._hops: list[Hop] = []
         self._runs = RunReader(place.about.name if place.about else "")
@@ -120,7 +118,7 @@ class Path(GraphView):
         super().redraw()
         self.staged_changed()
 
-    def way(self, drawn: RenderedGraph) -> list[Item]:
+    def items_in_order(self, drawn: RenderedGraph) -> list[Item]:
         """Return the hops in the order of time."""
         return [item_of(hop) for hop in self._hops]
 

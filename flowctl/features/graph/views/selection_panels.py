@@ -1,8 +1,8 @@
 """What the panels below a graph read and show about the selection.
 
-Each panel has a function that returns its lines for a width and a height. Most have a *feed*, which
-reads their data in a thread (`tui/core/tile_reads.py`). The *subject* is the processors, socket or
-plug whose calls belong to the selection. `panelled_view.py` places the panels.
+Each panel has a function that returns its lines for a width and a height. Most have a `TileFeed`,
+which reads their data in a thread (`tui/core/tile_reads.py`). `subject` is the processors, socket
+or plug whose calls belong to the selection. `panelled_view.py` places the panels.
 """
 
 from __future__ import annotations
@@ -201,10 +201,15 @@ class SelectionPanels:
         if target.kind == "network":
             noun = view.main_screen.words.network
             return wrap_words(line((f"{item.name} is in another {noun}", Tone.DIM)), width)
-        known = self.feeds["calls"].value if target == self._target else None
+        loaded_calls = self.feeds["calls"].value if target == self._target else None
         now = view.main_screen.cockpit.clock.now()
         selected = Selected(
-            target, fold_copies(snapshot.topology), snapshot.reading, known, self._key_of, now
+            target,
+            fold_copies(snapshot.topology),
+            snapshot.reading,
+            loaded_calls,
+            self._key_of,
+            now,
         )
         lines = [*head, *selected.lines(width)]
         spare = height - len(lines) - 1

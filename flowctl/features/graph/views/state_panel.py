@@ -1,7 +1,7 @@
 """The panel about the selection in a graph: its state, remedies with keys, and facts. Pure.
 
-A *note* states a problem or the state, with the keys that help; a *fact* is a label with a value,
-and is left out if that is empty. `numbers` are the measurements of the selection. `limit` is the
+A `Note` states a problem or the state, with the keys that help; the facts are labels with values,
+and empty ones are left out. `numbers` are the measurements of the selection. `limit` is the
 bottleneck of the network, and `sides` are the two versions during a rollout.
 """
 
@@ -92,12 +92,12 @@ class Selected:
         )
         numbers = self.reading.overlay.of(name)
         if self.target.kind == "plug" and plug:
-            live = self.reading.overlay.plugs.get(name, PlugLive())
-            notes = [self._plug_note(plug, live)]
+            plug_numbers = self.reading.overlay.plugs.get(name, PlugLive())
+            notes = [self._plug_note(plug, plug_numbers)]
             facts = [
                 ("from", Span(self._names(plug.spec.source), Tone.NAME)),
                 ("to", Span(self._names(plug.spec.target), Tone.NAME)),
-                *_plug_facts(plug, live),
+                *_plug_facts(plug, plug_numbers),
             ]
         elif self.target.kind != "network" and processor and numbers:
             notes = [*self._notes(processor, numbers)]
@@ -200,12 +200,14 @@ class Selected:
         yield Note("✗", text, Tone.BAD, "", [*keys, *retry_hint(self.target, self.key)])
 
     def _bottleneck(self, processor: Processor, limit: Limit) -> Note:
-        more = limit.concurrency - processor.spec.concurrency
+        missing_concurrency = limit.concurrency - processor.spec.concurrency
         keys = []
-        if 0 < more <= _MOST_PRESSES and self.key("stage.more"):
-            presses = " ".join([*[self.key("stage.more")] * more, self.key("look.open")])
+        if 0 < missing_concurrency <= _MOST_PRESSES and self.key("stage.more"):
+            presses = " ".join(
+                [*[self.key("stage.more")] * missing_concurrency, self.key("look.open")]
+            )
             keys = [(presses, f"scale to {limit.concurrency}")]
-        elif more > 0:
+        elif missing_concurrency > 0:
             command = f"scale {processor.name}={limit.concurrency}"
             keys = self._processor_keys("processor.scale", "set the concurrency", command)
         advice = limit.advice and f"{limit.advice[0].upper()}{limit.advice[1:]}."
@@ -213,22 +215,30 @@ class Selected:
         title = f"Processor {processor.name} is the bottleneck" if is_shared else "Bottleneck"
         return Note("▲", f"{title}: {limit.reason}", Tone.WARN, advice, keys)
 
-    def _plug_note(self, plug: Plug, live: PlugLive) -> Note:
-        if live.delay and not live.has_backlog:
-            keys = self._keys(("look.messages", "show the messages")) if live.delayed else []
-            return Note(DELAY, f"{plural(live.delayed, 'message')} delayed", Tone.PLAIN, "", keys)
-        if not live.has_backlog:
-            flows = bool(live.in_rate or live.out_rate)
+    def _plug_note(self, plug: Plug, plug_numbers: PlugLive) -> Note:
+        if plug_numbers.delay and not plug_numbers.has_backlog:
+            keys = (
+                self._keys(("look.messages", "show the messages")) if plug_numbers.delayed else []
+            )
+            return Note(
+                DELAY, f"{plural(plug_numbers.delayed, 'message')} delayed", Tone.PLAIN, "", keys
+            )
+        if not plug_numbers.has_backlog:
+            flows = bool(plug_numbers.in_rate or plug_numbers.out_rate)
             return Note("●", "Messages pass at once" if flows else "Idle", Tone.GOOD)
-        trend = {Trend.GROWING: ", growing", Trend.SHRINKING: ", shrinking"}.get(live.trend, "")
-        full = live.fills_in
-        empty = live.drains_in
+        trend = {Trend.GROWING: ", growing", Trend.SHRINKING: ", shrinking"}.get(
+            plug_numbers.trend, ""
+        )
+        full = plug_numbers.fills_in
+        empty = plug_numbers.drains_in
         until = f"; full in {span(full)}" if full is not None else ""
         until = until or (f"; empty in {span(empty)}" if empty else "")
         target = plug.spec.target
         advice = f"They wait for {self._task_names.get(target) or processor_of(target)}."
         keys = self._keys(("look.messages", "show the messages"))
-        return Note("◇", f"{live.waiting:,} waiting{trend}{until}", Tone.WAITING, advice, keys)
+        return Note(
+            "◇", f"{plug_numbers.waiting:,} waiting{trend}{until}", Tone.WAITING, advice, keys
+        )
 
     def _other_notes(self, card: str) -> Iterator[Note]:
         if not self.reading.broker:
@@ -236,7 +246,11 @@ class Selected:
         overlay = self.reading.overlay
         is_task = self.target.kind == "socket"
         numbers = overlay.sockets if is_task else overlay.processors
-        dead = [name for name, live in numbers.items() if live.dead_letters and name != card]
+        dead = [
+            name
+            for name, plug_numbers in numbers.items()
+            if plug_numbers.dead_letters and name != card
+        ]
         if dead:
             keys = self._keys(("graph.next", "next problem"))
             yield Note("✗", f"{self._names(dead[0])} has dead letters", Tone.DIM, "", keys)
@@ -367,16 +381,16 @@ def _fact_lines(facts: Sequence[tuple[str, Span]], width: int) -> list[Line]:
     return beside([fit(row, column + 2) for row in left], right)
 
 
-def _plug_facts(plug: Plug, live: PlugLive) -> Iterator[tuple[str, Span]]:
+def _plug_facts(plug: Plug, plug_numbers: PlugLive) -> Iterator[tuple[str, Span]]:
     spec = plug.spec
-    yield "in", Span(f"{rate(live.in_rate)}/s", Tone.IN)
-    yield "out", Span(f"{rate(live.out_rate)}/s", Tone.OUT)
+    yield "in", Span(f"{rate(plug_numbers.in_rate)}/s", Tone.IN)
+    yield "out", Span(f"{rate(plug_numbers.out_rate)}/s", Tone.OUT)
     yield "carries", Span(f"route {spec.route}" if spec.route else f"each {spec.kind}")
     yield "argument", Span(spec.argument)
     yield "delay", Span(spec.delay.text)
     yield "gathers", Span(spec.gather)
     yield "on failure", Span(on_failure_text(spec))
-    yield "limit", Span(plural(live.limit, "message") if live.limit else "")
+    yield "limit", Span(plural(plug_numbers.limit, "message") if plug_numbers.limit else "")
 
 
 def _durations(activity: Activity | None) -> str:

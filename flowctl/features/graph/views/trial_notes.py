@@ -1,8 +1,8 @@
 """What a trial run did, as notes on the cards and lines of a graph. Pure.
 
-A *trial* runs a network on this machine with a test message. An `Item` is a line, or a *card*: the
-box of a processor or socket. A processor that stands for another network has one card for all calls
-in that network; `Trial.shown` maps their names to it.
+A `Trial` runs a network on this machine with a test message. An `Item` is a line, or the card (box)
+of a processor or socket. A processor that stands for another network has one card for all calls in
+that network; `Trial.shown` maps their names to it.
 """
 
 from __future__ import annotations

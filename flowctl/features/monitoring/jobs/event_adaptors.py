@@ -4,9 +4,9 @@ Each has a cursor in the state database and a separate thread, so a failing or h
 affects neither the scheduler nor other adaptors. If an adaptor is too slow, old events are dropped
 and counted. Adaptors for alerts follow only the changes of alerts, and drop none.
 
-*Channel* has two meanings here. After the `#` of an ordinary adaptor's URL, channels select the
-events. The channel of an `AlertAdaptor` is its receiver, such as a mail server. A *term* is the
-time for which one scheduler leads; writes with an earlier one raise `Conflict`.
+The names after the `#` of an ordinary adaptor's URL select its events. An `AlertAdaptor` sends to
+one alert channel, such as a mail server. Writes with the `term` of a former leader raise
+`Conflict`.
 """
 
 from __future__ import annotations

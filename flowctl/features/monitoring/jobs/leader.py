@@ -1,7 +1,6 @@
-"""The work of monitoring in one term of the leading scheduler.
+"""The work of monitoring, for as long as one scheduler leads.
 
-A *term* is the time for which one scheduler leads. `schedulerd/daemon.py` decides when each job
-runs.
+`schedulerd/daemon.py` decides when each job runs.
 """
 
 from __future__ import annotations

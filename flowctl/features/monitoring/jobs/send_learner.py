@@ -1,9 +1,9 @@
 """Learns from the events of workers which socket sends to which and how often, for the graph.
 
 No recipe declares that the function of `receive` calls `price.send()`. The call of `price` shows
-it: it has a parent, but came over no plug. So the *pair* (`receive`, `price`) is stored. Steps of
-compositions report their *links* themselves (`planning/canvas_links.py`), as do the calls that
-start separate runs. The body of a chord of Celery follows from all parts of that chord.
+it: it has a parent, but came over no plug. So the pair (`receive`, `price`) is stored. Steps of
+compositions report these pairs themselves (`planning/canvas_links.py`), as do the calls that start
+separate runs. The body of a chord of Celery follows from all parts of that chord.
 """
 
 from __future__ import annotations

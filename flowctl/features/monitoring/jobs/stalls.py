@@ -2,9 +2,9 @@
 
 `features/monitoring/rules/stalls.py` and `queue_waits.py` judge it.
 
-Work *moves* when a call ends. Two kinds of work are *held*. A user holds processors and queues, for
-example by a pause; these never stall. Held *calls* wait in the database: for a limit (`LIMIT`), or
-only for an executor (`FAIR`).
+The time counts from the end of the last call. Processors and queues that a user has stopped, for
+example by a pause, never stall. Held calls wait in the database: for a limit (`LIMIT`), or only for
+an executor (`FAIR`).
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Finds the processor that limits a flow.
 
-A *stage* is a processor with its measurements. Its *offered* rate is what would reach it if no
-earlier stage delayed anything, and its *load* is the concurrency which that rate keeps busy. For
-example, `parse` gets 100 calls a second, finishes 10, and sends 20 messages to `store`. The *gain*
-of that plug is 2, so 200 a second are offered to `store`. At 0.1 s for each, its load is 20.
+For each processor (`Stage`), it computes the rate that would be offered to it if no earlier
+processor delayed anything, and the concurrency which that rate keeps busy (the load). For example,
+`parse` gets 100 calls a second, finishes 10, and sends 20 messages to `store`. That plug has a gain
+of 2, so 200 a second are offered to `store`. At 0.1 s for each, the load of `store` is 20.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Pictures in which a processor that stands for a network replaces its copies. Pure.
 
-A processor can *stand for* another network. *Copies* of that network's processors then do its work,
-and the processor is their *user*; see `model/networks/embedding.py`. A plug that the recipe
-declares at the user is replaced by one or more *carriers*, which are plugs at the copies.
+With `vat: {network: tax}`, copies of the processors of `tax` do the work of `vat`, and a plug that
+the recipe declares at `vat` is expanded to plugs at these copies. The picture shows `vat` and the
+declared plug instead.
 """
 
 from __future__ import annotations
@@ -81,13 +81,13 @@ def shown_names(declared: NetworkSpec, whole: NetworkSpec) -> dict[str, str]:
     declared_names = {processor.name for processor in declared.processors}
     plugs = {plug_name(plug): plug for plug in declared.plugs}
     shown = {copy.name: copy.group for copy in whole.processors if copy.name not in declared_names}
-    for carrier in whole.plugs:
-        name = plug_name(carrier)
+    for expanded_plug in whole.plugs:
+        name = plug_name(expanded_plug)
         if name not in plugs:  # its results leave the network in several places
-            name = name.removesuffix(f"-{carrier.source}")
+            name = name.removesuffix(f"-{expanded_plug.source}")
         if plug := plugs.get(name):
-            shown[plug_name(carrier)] = name
-            shown |= {carrier.source: plug.source, carrier.target: plug.target}
+            shown[plug_name(expanded_plug)] = name
+            shown |= {expanded_plug.source: plug.source, expanded_plug.target: plug.target}
     return shown
 
 

@@ -2,10 +2,10 @@
 
 That is so if it is due, and does not complete in its usual time.
 
-A *long call* is one that a worker reports as running for some seconds. For example, a task without
-a timeout has taken 40 s at most. Its call stalls after 120 s (`FACTOR`) if it blocks others, and
+Workers report each call that has run for some seconds as a long call. For example, a task without a
+timeout has taken 40 s at most. Its call stalls after 120 s (`FACTOR`) if it blocks others, and
 otherwise after `ALONE`. Without a long call, a processor stalls if calls wait and none ends for
-`NO_CALL`. Before that, a long call may be *unusual*, which is only a notice.
+`NO_CALL`. Before that, a long call that takes unusually long causes only a notice.
 
 The text of a stall is stored in its alert, and `named_call` reads the ID of the call from there.
 """

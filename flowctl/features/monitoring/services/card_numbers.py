@@ -1,9 +1,7 @@
-"""The numbers on the cards of a live graph.
+"""The numbers on the cards (boxes) of a live graph.
 
-To those of `flow_graphs`, this adds recent traffic and all held work.
-
-A *card* is the box of a processor or socket in the picture. *Held* work waits for something other
-than an executor, such as a delay, a limit, a join or the end of a pause.
+To those of `flow_graphs`, this adds recent traffic and the work that waits for something other than
+an executor, such as a delay, a limit, a join or the end of a pause.
 """
 
 from __future__ import annotations

@@ -3,9 +3,9 @@
 Depths come from the broker, throughput from `recent_paces.py`, and trends from the samples of the
 scheduler. Numbers without measurements are unknown.
 
-A *pace* (`InputRate`) counts the recent calls of one socket that came over one plug and have one
-status. A *stage* is a processor with the measurements from which `rules/bottleneck.py` finds the
-*limit*, the bottleneck of the network. The *overlay* has the numbers that are drawn on the graph.
+An `InputRate` counts the recent calls of one socket that came over one plug and have one status. A
+`Stage` has the measurements of a processor, from which `rules/bottleneck.py` finds the bottleneck
+of the network. The `Overlay` has the numbers that are drawn on the graph.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The numbers on the edges that are no plugs: sends, and the steps of compositions.
 
 The scheduler counts the calls of each pair of sockets (`jobs/send_learner.py`). Its samples are
-some seconds older than the rates on the cards. So an edge shows its recorded *share* of these
-rates: with two calls on it for each call of its sender, it has twice the rate of that sender.
+some seconds older than the rates on the cards. So an edge shows its recorded share of these rates:
+with two calls on it for each call of its sender, it has twice the rate of that sender.
 
 All calls wait in the queue of the receiver, so an edge has a backlog only if no other leads there.
 """

@@ -256,7 +256,9 @@ def _picture(control: Control, network: str) -> str:
     topology = networks.topology(control, network)
     shape = flow_graphs.graph(topology, flow_graphs.GraphSelection())
     overlay = CardMeter().measure(control, topology).overlay
-    return "".join(f"{line}\n" for line in lines(sheets(shape, PictureOptions(live=True)), overlay))
+    return "".join(
+        f"{line}\n" for line in lines(sheets(shape, PictureOptions(has_numbers=True)), overlay)
+    )
 
 
 def _record(line: Line, redactor: Redactor) -> str:
@@ -276,11 +278,11 @@ def _with_other_ids(table: TableExcerpt, other_ids: Mapping[str, str]) -> TableE
     """
     if not other_ids:
         return table
-    known = re.compile("|".join(other_ids))
+    id_pattern = re.compile("|".join(other_ids))
 
     def replaced(cell: Any) -> Any:
         is_text = isinstance(cell, str)
-        return known.sub(lambda match: other_ids[match[0]], cell) if is_text else cell
+        return id_pattern.sub(lambda match: other_ids[match[0]], cell) if is_text else cell
 
     return table._replace(rows=[list(map(replaced, row)) for row in table.rows])
 

@@ -60,8 +60,8 @@ def fit_values(values: Values, number: int) -> list[float | None]:
     for column in range(number):
         begin = column * len(values) // number
         end = max(begin + 1, (column + 1) * len(values) // number)
-        known = [value for value in values[begin:end] if value is not None]
-        columns.append(max(known) if known else None)
+        measured = [value for value in values[begin:end] if value is not None]
+        columns.append(max(measured) if measured else None)
     return columns
 
 
@@ -187,9 +187,9 @@ class _Row(NamedTuple):
 
 def _rows_of(chart: Chart) -> list[_Row]:
     """Return the series of a chart with their tones and their common scale."""
-    known = [value for series in chart.series for value in series.values if value is not None]
-    low = min([0.0, *known])
-    high = max([0.0, *known])
+    measured = [value for series in chart.series for value in series.values if value is not None]
+    low = min([0.0, *measured])
+    high = max([0.0, *measured])
     base = 10
     if chart.unit in _BYTES:
         base = 1024

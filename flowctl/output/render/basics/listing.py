@@ -101,13 +101,13 @@ def in_order(table: Table, keys: Sequence[str]) -> Table:
 
     The first columns stay visible on narrow screens.
     """
-    known = [column.key for column in table.columns]
-    first = [known.index(key) for key in keys if key in known]
-    places = [*first, *(n for n in range(len(known)) if n not in first)]
+    column_keys = [column.key for column in table.columns]
+    first = [column_keys.index(key) for key in keys if key in column_keys]
+    column_indexes = [*first, *(n for n in range(len(column_keys)) if n not in first)]
     return structs.replace(
         table,
-        columns=tuple(table.columns[n] for n in places),
-        rows=tuple(tuple(row[n] for n in places) for row in table.rows),
+        columns=tuple(table.columns[n] for n in column_indexes),
+        rows=tuple(tuple(row[n] for n in column_indexes) for row in table.rows),
     )
 
 
@@ -341,9 +341,9 @@ def follow(before: Sequence[str], key: str, after: Sequence[str]) -> int:
     if key not in before:
         return 0
     here = before.index(key)
-    places = {name: place for place, name in enumerate(after)}
+    index_by_name = {name: row_index for row_index, name in enumerate(after)}
     for distance in range(1, len(before)):
         for near in (here + distance, here - distance):
-            if 0 <= near < len(before) and before[near] in places:
-                return places[before[near]]
+            if 0 <= near < len(before) and before[near] in index_by_name:
+                return index_by_name[before[near]]
     return 0

@@ -152,13 +152,13 @@ def preview_lines(approval: Approval, refusal: str, width: int, height: int) -> 
     )
     head = head[:2]
     room = height - len(head)
-    whole = value_text(approval.value)
-    beginning = whole[: 4 * width * height]  # wrapping is slow, and indentation may be dropped
+    full_text = value_text(approval.value)
+    beginning = full_text[: 4 * width * height]  # wrapping is slow, and indentation may be dropped
     texts = beginning.expandtabs(4).split("\n")
     rows = [row for text in texts for row in wrap_words(line(text), width)]
     if len(rows) > room:
         rows = wrap_words(line(" ".join(text.strip() for text in texts)), width)
-    if len(rows) > room or beginning != whole:
+    if len(rows) > room or beginning != full_text:
         rows = [*rows[: room - 1], line(("… the value continues; open it to read all", Tone.WARN))]
     return [*head, *rows]
 

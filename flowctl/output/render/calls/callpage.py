@@ -226,8 +226,8 @@ def _compact(value: Value) -> str:
 
 def _labelled(title: str, text: str, width: int, tone: Tone = Tone.PLAIN) -> list[Line]:
     room = max(8, width - _LABEL)
-    whole = cut_off(line((printable(text[: 4 * room]), tone)), 2 * room - 20)
-    rows = wrap_words(whole, room)
+    unwrapped = cut_off(line((printable(text[: 4 * room]), tone)), 2 * room - 20)
+    rows = wrap_words(unwrapped, room)
     return [_after_label("" if n else title, row) for n, row in enumerate(rows)]
 
 

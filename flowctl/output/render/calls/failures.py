@@ -1,7 +1,7 @@
 """The table of failures, a row for each task and exception; their explanations and tracebacks.
 
-An *explanation* compares failed calls with the successful ones of their socket. Its *causes* are
-conditions that hold far more often for the failed ones (`model/calls/causes.py`).
+An `Explanation` compares failed calls with the successful ones of their socket. It names conditions
+that hold far more often for the failed ones (`model/calls/causes.py`).
 """
 
 from __future__ import annotations

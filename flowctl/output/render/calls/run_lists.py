@@ -78,12 +78,12 @@ def _progress(run: ListedRun, bar: int) -> str:
 
 def _wait_text(wait: RunWait, now: datetime) -> str:
     """Return a wait without its kind: `2 at review`, `1 at poll, in 2s`."""
-    place = f"{wait.calls:,} at {wait.task}" if wait.task else ""
+    count_at_task = f"{wait.calls:,} at {wait.task}" if wait.task else ""
     due = age(wait.due_at, now) if wait.due_at and (wait.due_at - now).total_seconds() > 1 else ""
     subject, _, state = wait.reason.partition(" is ")
     repeats_task = state and " " not in subject and f".{subject}".endswith(f".{wait.task}")
     reason = state if repeats_task else wait.reason
-    return printable(", ".join(filter(None, (place, due, one_line(reason, 100)))))
+    return printable(", ".join(filter(None, (count_at_task, due, one_line(reason, 100)))))
 
 
 def note_of(run: ListedRun, now: datetime) -> str:
@@ -127,21 +127,21 @@ def runs(values: Sequence[ListedRun], now: datetime, *, footer: str = "", width:
     # A slow search finds runs that have begun or lasted after `now` was read.
     ends = (run.began_at + timedelta(seconds=run.seconds or 0) for run in values if run.began_at)
     now = max([now, *ends])
-    known = {field.key: field for field in RUNS}
+    field_by_key = {field.key: field for field in RUNS}
     is_narrow = 0 < width < _NARROW
     bar = _SHORT_BAR if width >= _NARROW else 0
     fields = (
-        replace(known["id"], wide=is_narrow),
+        replace(field_by_key["id"], wide=is_narrow),
         Field("task", text=lambda run: run.task or NOTHING),
         Field("tags", _tags_document, text=lambda run: _tags_cell(run.tags, is_narrow=is_narrow)),
-        known["status"],
+        field_by_key["status"],
         Field("progress", main_parts, text=lambda run: _progress(run, bar)),
         Field("began_at", show=age, title="AGE", right=True),
-        replace(known["seconds"], wide=0 < width < _WIDE),
+        replace(field_by_key["seconds"], wide=0 < width < _WIDE),
         Field("network", wide=0 < width < _WIDE),
         *attributes("socket partial", wide=True),
         *attributes("calls failed open finished running caught", right=True, wide=True),
-        known["waits"],
+        field_by_key["waits"],
         Field("reported", text=lambda run: progress_text(run.reported) or NOTHING, wide=True),
         *(Field(key, show=_number, right=True, wide=True) for key in ("parts", "waiting")),
         Field("approvals", show=_number, right=True, wide=True),

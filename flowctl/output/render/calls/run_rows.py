@@ -105,8 +105,8 @@ class RunWords:
         if not (is_folded or node.is_part):
             return [Span("waiting" if node.is_open else node.status.value, Tone.DIM)]
         call = node.cause.first_call
-        place = Span(f" at {self.task(call)}" if call else "")
-        return [_status(node.status), place, *(self._reason(node.cause) if is_folded else ())]
+        at_task = Span(f" at {self.task(call)}" if call else "")
+        return [_status(node.status), at_task, *(self._reason(node.cause) if is_folded else ())]
 
     def _run_state(self) -> list[Span]:
         state = self._run.state

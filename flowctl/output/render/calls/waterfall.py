@@ -268,13 +268,15 @@ def _state(words: RunWords, row: FoldedRow, is_folded: bool) -> Line:
 def _explanation(run: TracedRun, words: RunWords, width: int) -> Line:
     """Return the largest shares of the duration, as many as fit, and the part of the first."""
     root = run.tree.root
-    whole = (root.end - root.begin).total_seconds()
-    head = line((f"{DECIDES} ", Tone.KEY), (duration(whole), Tone.STRONG))
+    run_seconds = (root.end - root.begin).total_seconds()
+    head = line((f"{DECIDES} ", Tone.KEY), (duration(run_seconds), Tone.STRONG))
     pieces = [line(*head.spans, (" so far" if root.is_open else "", Tone.DIM))]
     named = [
-        share for share in shares(root, run.tree.records) if share.seconds >= whole * _LEAST_SHARE
+        share
+        for share in shares(root, run.tree.records)
+        if share.seconds >= run_seconds * _LEAST_SHARE
     ]
-    large = max(1, sum(share.seconds >= whole * _LARGE_SHARE for share in named))
+    large = max(1, sum(share.seconds >= run_seconds * _LARGE_SHARE for share in named))
 
     def add(piece: Line, index: int) -> bool:
         has_room = sum(size(other.text) for other in (*pieces, piece)) <= width

@@ -160,14 +160,14 @@ def place_of(shown: Sequence[LogLine | None], entry: LogLine | None) -> int:
     if entry is None:
         return 0
     moments = [entry.at if entry else None for entry in shown]
-    known = [(moment, n) for n, moment in enumerate(moments) if moment is not None]
-    begin = bisect_left(known, entry.at, key=lambda pair: pair[0])
-    for moment, n in known[begin:]:
+    timed_lines = [(moment, n) for n, moment in enumerate(moments) if moment is not None]
+    begin = bisect_left(timed_lines, entry.at, key=lambda pair: pair[0])
+    for moment, n in timed_lines[begin:]:
         if shown[n] is entry:
             return n
         if moment > entry.at:
             break
-    return known[begin][1] if begin < len(known) else max(0, len(shown) - 1)
+    return timed_lines[begin][1] if begin < len(timed_lines) else max(0, len(shown) - 1)
 
 
 @dataclass(frozen=True)
@@ -241,8 +241,8 @@ def run_label(entry: LogLine, width: int) -> str:
         return ""
     tags = printable(entry.tags)
     if len(tags) > width:
-        whole = tags[: width - 1].rpartition(" ")[0]
-        tags = f"{whole} …" if whole else one_line(tags, width)
+        complete_tags = tags[: width - 1].rpartition(" ")[0]
+        tags = f"{complete_tags} …" if complete_tags else one_line(tags, width)
     return f"[{tags or f'run {entry.run_id[:12]}'}] "
 
 

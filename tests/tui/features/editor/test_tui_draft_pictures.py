@@ -42,7 +42,7 @@ def check(view: DraftedView) -> None:
     assert seen
     assert draft
     assert draft is view.main_screen.drafts.of("shop")
-    assert seen.topology == whole(seen.live, draft)
+    assert seen.topology == whole(seen.stored, draft)
     assert widget.sketch
     wish = widget.sketch.request
     grain = VertexKind.SOCKET if wish.zoom is Zoom.SOCKETS else VertexKind.PROCESSOR
@@ -106,7 +106,7 @@ def test_no_size_and_no_change_by_others_leaves_an_outdated_picture(home: Home) 
                 "a picture for this size",
             )
             check(view)
-            live = view.snapshot and view.snapshot.live
+            live = view.snapshot and view.snapshot.stored
             assert live
             assert len(live.processors) == 30 - number
 

@@ -26,11 +26,11 @@ def of_tasks(pairs: list[tuple[str, str]]) -> Graph:
 def test_long_chain_fits_as_cards_with_labels(width: int, height: int) -> None:
     pairs = [*pairwise(INGEST.split()), ("poll", "triage"), ("triage", "index")]
     graph = of_tasks([*pairs, ("relay", "ingest"), ("relay", "mark_sent")])
-    drawing = draw(graph, PictureOptions(width=width, height=height, live=True))
+    drawing = draw(graph, PictureOptions(width=width, height=height, has_numbers=True))
     assert drawing.layout.width <= width
     assert drawing.layout.height <= height
     assert drawing.picture.labels
-    assert not drawing.line
+    assert not drawing.is_one_line
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -46,5 +46,5 @@ def test_wrapped_picture_has_the_edges_of_its_graph(seed: int) -> None:
 
 def test_short_flow_stays_in_one_row_on_a_small_screen() -> None:
     graph = of_tasks([*pairwise(["checkout", "price", "bill", "ship"]), ("checkout", "reserve")])
-    boxes = draw(graph, PictureOptions(width=76, height=13, live=True)).layout.boxes
+    boxes = draw(graph, PictureOptions(width=76, height=13, has_numbers=True)).layout.boxes
     assert boxes["checkout"].x < boxes["price"].x < boxes["bill"].x < boxes["ship"].x

@@ -72,7 +72,7 @@ plugs: [tidy.complete -> b.inc]
     ]  # fmt: skip
     for item in (coarse, fine):
         read(draw(item))
-        read(draw(item, PictureOptions(ascii=True, live=True)), overlay(item))
+        read(draw(item, PictureOptions(ascii=True, has_numbers=True)), overlay(item))
 
 
 def test_around_keeps_nearby_vertices() -> None:

@@ -70,7 +70,9 @@ def test_document_contains_the_metrics() -> None:
 @pytest.mark.parametrize("live", [False, True])
 def test_svg_is_well_formed_and_whole(orient: Orient, live: bool) -> None:
     reference = graph(*R1, "a<b>c&d")
-    drawn = svg(draw(reference, PictureOptions(orient=orient, live=live)), overlay(reference))
+    drawn = svg(
+        draw(reference, PictureOptions(orient=orient, has_numbers=live)), overlay(reference)
+    )
     root = ElementTree.fromstring(drawn)
     space = "{http://www.w3.org/2000/svg}"
     assert len(root.findall(f"{space}polyline")) == len(reference.edges)

@@ -45,7 +45,7 @@ def test_a_group_is_drawn_as_a_frame_with_its_name() -> None:
 @pytest.mark.parametrize("line", [True, False])
 def test_frames_contain_their_cards_and_nothing_else(orient: Orient, *, line: bool) -> None:
     shape = with_groups(graph(*R1), GROUPS)
-    drawing = draw(shape, PictureOptions(orient=orient, line=line))
+    drawing = draw(shape, PictureOptions(orient=orient, is_one_line=line))
     found = drawing.layout.frames
     assert {frame.name for frame in found} == set(GROUPS.values())
     for vertex in shape.vertices:

@@ -19,7 +19,7 @@ from tests.picture import Reader, Unreadable
 ROOT = Path(__file__).parents[4]
 RECIPES = sorted((ROOT / "recipes").glob("*/recipe.yaml"))
 EVERY_WAY = [
-    PictureOptions(orient=orient, ascii=plain, live=live, level=level)
+    PictureOptions(orient=orient, ascii=plain, has_numbers=live, level=level)
     for orient in Orient
     for plain in (False, True)
     for live in (False, True)
@@ -42,12 +42,12 @@ def test_every_shipped_recipe_is_drawn_right(path: Path, grain: VertexKind, orie
     spec = parse(path.read_text(), source=str(path), folder=str(path.parent))
     found = flow_graphs.graph(topology_of(spec), flow_graphs.GraphSelection(grain, rows=True))
     read(draw(found, PictureOptions(orient=orient)))
-    read(draw(found, PictureOptions(orient=orient, live=True, ascii=True)), overlay(found))
+    read(draw(found, PictureOptions(orient=orient, has_numbers=True, ascii=True)), overlay(found))
 
 
 def test_the_reference_fits_a_small_terminal_with_all_its_rates() -> None:
     reference = graph(*R1)
-    drawing = draw(reference, PictureOptions(width=60, height=24, live=True))
+    drawing = draw(reference, PictureOptions(width=60, height=24, has_numbers=True))
     assert (drawing.level, drawing.layout.orient) == (Level.RATE, Orient.TB)
     assert drawing.layout.width <= 60
     assert drawing.layout.height <= 24
@@ -67,7 +67,7 @@ def test_seven_processors_keep_their_state_in_80_columns(
     arrows: tuple[str, ...], height: int
 ) -> None:
     shape = graph(*arrows)
-    drawing = draw(shape, PictureOptions(width=78, height=height, live=True, spread=True))
+    drawing = draw(shape, PictureOptions(width=78, height=height, has_numbers=True, spread=True))
     paused = Overlay(processors={v.name: ProcessorLive(status="paused") for v in shape.vertices})
     rows = text(drawing, paused)
     assert len(rows) <= height
@@ -79,7 +79,7 @@ def test_cards_grow_and_spread_with_the_space() -> None:
     shape = graph("a>b", "b>c")
     small, large = (
         draw(
-            shape, PictureOptions(width=width, height=height, live=True, rows=6, spread=True)
+            shape, PictureOptions(width=width, height=height, has_numbers=True, rows=6, spread=True)
         ).layout
         for width, height in ((78, 4), (198, 20))
     )
@@ -90,7 +90,7 @@ def test_cards_grow_and_spread_with_the_space() -> None:
 
 @pytest.mark.parametrize(("live", "width"), [(False, 160), (True, 200)])
 def test_the_reference_reads_left_to_right_in_a_wide_terminal(live: bool, width: int) -> None:
-    drawing = draw(graph(*R1), PictureOptions(width=width, live=live))
+    drawing = draw(graph(*R1), PictureOptions(width=width, has_numbers=live))
     assert drawing.layout.orient is Orient.LR
     assert drawing.layout.width <= width
     assert drawing.picture.labels
@@ -125,7 +125,7 @@ def test_reference_graph_matches_its_text_snapshot() -> None:
 
 def test_metrics_never_change_the_layout() -> None:
     reference = graph(*R1)
-    drawing = draw(reference, PictureOptions(live=True))
+    drawing = draw(reference, PictureOptions(has_numbers=True))
     still, moving = text(drawing), text(drawing, overlay(reference))
     slots = {
         (x, slot.y)

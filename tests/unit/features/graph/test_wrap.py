@@ -30,7 +30,9 @@ GRAPHS = [graph(*R1), graph(*FAN), *(scattered_graph(seed) for seed in range(6))
 @pytest.mark.parametrize("plain", [False, True])
 def test_wrapped_picture_rejoins_to_the_original(of, width, plain):
     for level in (Level.SHORT, Level.NONE):  # labels are omitted if they leave no place for a cut
-        options = PictureOptions(orient=Orient.LR, live=True, level=level, ascii=plain, columns=21)
+        options = PictureOptions(
+            orient=Orient.LR, has_numbers=True, level=level, ascii=plain, columns=21
+        )
         drawing = draw(of, options)
         if (where := cuts(drawing.picture, width)) is not None:
             break
@@ -77,7 +79,7 @@ def test_compressed_rows_have_the_same_content(of, plain):
 def test_nothing_is_wider_than_the_terminal(width, live):
     wide = graph(*FAN, "x>y", "alone")
     shown = lines(
-        sheets(wide, PictureOptions(width=width, live=live)), overlay(wide) if live else None
+        sheets(wide, PictureOptions(width=width, has_numbers=live)), overlay(wide) if live else None
     )
     assert max(map(len, shown)) <= width
     for vertex in wide.vertices:

@@ -89,7 +89,7 @@ def test_sends_differ_from_plugs_in_all_formats(learn) -> None:
     assert '"parse" -> "store" [label="sends", style=dotted, arrowhead=open];' in exports.dot(graph)
     assert 'v0 -.-o|"sends"| v1' in exports.mermaid(graph)
     for is_live in (False, True):
-        picture = "\n".join(text(draw(graph, PictureOptions(live=is_live)), Overlay()))
+        picture = "\n".join(text(draw(graph, PictureOptions(has_numbers=is_live)), Overlay()))
         assert "┈ sends ┈" in picture
     assert build(network, VertexKind.SOCKET).edges[-1].name == "parse.tick sends store.save"
 
