@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
@@ -27,6 +28,7 @@ from flowctl.state.db.tables import table_name
 from flowctl.state.store import open_store
 from tests import stores
 from tests.accounts import OWNER, Team
+from tests.cluster import until
 from tests.servers.postgres import PostgresServer
 
 TABLES = sorted({*map(table_name, ALL), "schema_version"})
@@ -313,6 +315,27 @@ def test_a_migration_applies_new_rules_to_accounts(team: Team) -> None:
     team.sql(OWNER, "COMMENT ON FUNCTION flowctl_may IS 'older rules'")
     assert team.owner.migrate() == []
     team.sql("ana", "UPDATE processor SET restarts = restarts")
+
+
+@pytest.mark.slow
+def test_new_rules_wait_for_a_transaction_without_a_deadlock(team: Team) -> None:
+    def waits_without_holding_a_table() -> bool:
+        return team.sql(OWNER, exclusive_locks) == [(False,)]
+
+    exclusive_locks = (
+        "SELECT granted FROM pg_locks JOIN pg_database ON pg_database.oid = database"
+        " WHERE datname = current_database() AND mode = 'AccessExclusiveLock'"
+    )
+    team.add("ana", Role.OPERATOR)
+    team.sql(OWNER, "COMMENT ON FUNCTION flowctl_may IS 'older rules'")
+    with ThreadPoolExecutor(1) as pool, closing(psycopg2.connect(team.url(OWNER))) as worker:
+        worker.cursor().execute("SELECT FROM deployment")
+        migration = pool.submit(team.owner.migrate)
+        until(waits_without_holding_a_table, "the migration only waits", timeout=30)
+        worker.cursor().execute("SELECT FROM account, call")
+        worker.commit()
+        assert migration.result() == []
+    team.add("ben")
 
 
 def test_a_loaded_dump_creates_the_accounts(team: Team, shared_postgres: PostgresServer) -> None:
