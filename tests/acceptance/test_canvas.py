@@ -185,7 +185,7 @@ def test_recipe_canvas_is_replayed_and_client_canvas_gets_a_hint(scene: Stage) -
         assert root.result(TIMEOUT) == 3
         result = scene.cluster.invoke("-n", "sums", "replay", root.id)
         assert result.returncode != 0
-        assert "is a canvas (pipeline) that is not in a recipe" in result.stderr
+        assert "is a composition (pipeline) that was sent directly" in result.stderr
         broken = parallel(flow.a.inc, flow.a.brittle).send(1)
         until(lambda: flow.handle(broken.id).done, "it fails")
         (step,) = (call for call in scene.calls("a.brittle") if call.run_id == broken.id)

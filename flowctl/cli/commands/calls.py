@@ -224,8 +224,8 @@ def _call_canvas(
 def _refuse_arguments(payloads: list[Payload]) -> None:
     if any(payload.argument for payload in payloads):
         raise InvalidInput(
-            "a canvas cannot be combined with --arg",
-            remedy="bind the argument in the canvas: a.x(limit=3) | b.y",
+            "a composition cannot be combined with --arg",
+            remedy="bind the argument in its step: a.x(limit=3) | b.y",
         )
 
 
@@ -375,7 +375,7 @@ def send(
     if canvas:
         _refuse_arguments(payloads)
     if canvas and (delay or broadcast):
-        raise InvalidInput("a canvas cannot be combined with --delay or --broadcast")
+        raise InvalidInput("a composition cannot be combined with --delay or --broadcast")
     if broadcast and key:
         raise InvalidInput("a broadcast takes no --key", remedy="send to each task")
     with session.control_for_send() as control, item_writer("sent", session.flags) as show:

@@ -640,7 +640,7 @@ def retriable(
         (caught, "with caught failures"),
         (rejected, "of rejected approvals"),
         (ended, "of cancelled runs"),
-        (gone, "of removed sockets"),
+        (gone, "of removed tasks"),
         (stranded, "of waiting gathers or joins, whose dead letters are gone,"),
     )
     notes = [f"{plural(len(group), 'call')} {kind} skipped" for group, kind in kinds if group]
@@ -662,7 +662,7 @@ def _describe_skipped_reports(control: Control, reports: Sequence[Call]) -> Iter
         first = reported_failures.first_to_repeat(final[0])
         yield f"{skipped}: {replay_advice(control, final[0], first, 'one again')}"
     if others:
-        skipped = f"{plural(len(others), 'call')} of gathers, joins or canvases that cannot run"
+        skipped = f"{plural(len(others), 'call')} that cannot run alone"
         yield f"{skipped} skipped: flowctl errors retry {others[0].id[:12]} names a remedy"
 
 
@@ -789,9 +789,9 @@ def _is_pattern(call: Call) -> bool:
 
 def _not_in_recipe(call: Call) -> Refused:
     return Refused(
-        f"call {call.id} is a canvas ({call.socket}) that is not in a recipe: "
+        f"call {call.id} is a composition ({call.socket}) that was sent directly: "
         "its definition is deleted when it ends",
-        remedy="send the canvas again, or replay or retry a step of it: flowctl trace " + call.id,
+        remedy="send it again, or replay or retry a step of it: flowctl trace " + call.id,
     )
 
 

@@ -63,7 +63,7 @@ def refuse_reports(
     ):
         step = next(call for call in calls if call.id == detached[0])
         raise Refused(
-            f"call {step.id} is a step of a canvas that has continued without it, or was removed",
+            f"call {step.id} is a step of a composition that continued without it or was removed",
             remedy=advise(step, step.id, "it as a new run, without the later steps"),
         )
     for call in calls:
@@ -85,7 +85,7 @@ def refuse_reports(
             refuse_left_steps(control, call)
             _refuse_final(control, call, advise)
             raise Refused(
-                f"call {call.id} reports the failure of a canvas that has no failed step to retry",
+                f"call {call.id} reports a failed composition that has no failed step to retry",
                 remedy=f"{_give_up_first(call)}; see flowctl trace {call.id}",
             )
         if is_edited:

@@ -52,7 +52,7 @@ def test_a_retry_that_skips_all_calls_fails_and_a_cut_list_says_so(tmp_path: Pat
         control.store.traffic.recorder.commit(failed)
     answer = command("errors", "retry", "--run", RUN)
     assert answer.code == 5
-    assert "nothing was retried: 1 call of removed sockets skipped" in answer.err
+    assert "nothing was retried: 1 call of removed tasks skipped" in answer.err
     assert "only the newest 1 are listed" in command.ok("errors", "ls", "--limit", "1").err
     assert not command.ok("errors", "ls", "--limit", "2").err
 

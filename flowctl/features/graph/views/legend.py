@@ -73,7 +73,7 @@ def about(graph: Graph, reading: Reading, item: Item) -> list[Span]:
         if edge.calls:
             return [
                 *spans,
-                Span("  canvas step: its messages wait in the queue of the task", Tone.DIM),
+                Span("  step: its messages wait in the queue of the task", Tone.DIM),
             ]
         return [*spans, Span(f"  {plug_text(numbers)}", label_tone(numbers))]
     vertex = next(vertex for vertex in graph.vertices if vertex.name == item.name)

@@ -64,7 +64,7 @@ SIGNS = (
     ("▒", "held by a limit"),
     ("≈", "earlier attempts, and the waits after them"),
     ("▄", "waiting for a person: a decision or a repair"),
-    ("·", "delayed, or waiting in a join"),
+    ("·", "delayed, or waiting for other values"),
     (FAILED, "failed"),
 )
 """What the rows mean."""
