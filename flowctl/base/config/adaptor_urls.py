@@ -62,5 +62,7 @@ def secrets_in(url: str) -> Iterator[str]:
         yield from filter(None, [parts.password])
         if parts.path.strip("/"):
             yield parts.netloc.rpartition("@")[2] + parts.path
-            tokens = (parts.path, *parts.path.split("/"), parts.query)
-            yield from (token for token in tokens if len(token) >= _SHORTEST_TOKEN)
+        tokens = [parts.path, *parts.path.split("/")]
+        if parts.path.strip("/") or "http" in parts.scheme:
+            tokens += [parts.query, *(pair.partition("=")[2] for pair in parts.query.split("&"))]
+        yield from (token for token in tokens if len(token) >= _SHORTEST_TOKEN)

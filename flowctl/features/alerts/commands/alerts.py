@@ -99,7 +99,8 @@ def set_channel(ctx: typer.Context, name: _ChannelName) -> None:
 
     The URL is `smtp://USER:PASSWORD@HOST:587?to=ADDRESS`, `slack+https://HOST/PATH` or
     `socket:NETWORK/PROCESSOR.SOCKET`. It is stored encrypted, and all schedulers use it without a
-    restart.
+    restart. The leader calls `watchdog+https://HOST/PATH`, the URL of an outside monitor, every
+    minute while the cluster works.
     """
     session = session_of(ctx)
     stored_channels.check_name(name)

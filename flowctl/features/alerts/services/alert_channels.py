@@ -1,4 +1,4 @@
-"""The built-in adaptors for alerts: e-mail, Slack-compatible webhooks, and sockets.
+"""The built-in adaptors for alerts: e-mail, Slack-compatible webhooks, sockets, and watchdogs.
 
 Each such channel is configured by a URL; `channel_sources.py` finds the URLs.
 `features/monitoring/jobs/event_adaptors.py` groups the changes of alerts into messages, and repeats
@@ -39,6 +39,10 @@ _HTTP_TIMEOUT = 15.0
 _CALL_TIMEOUT = 30.0
 _MAIL_SCHEMES = {"smtp": ("", 25), "smtp+starttls": ("starttls", 587), "smtps": ("implicit", 465)}
 """The kind of TLS and the default port of each."""
+_SHORTEST_INTERVAL = 5.0
+"""Seconds; the leader evaluates the alerts this often, and only then calls a watchdog."""
+_IGNORED = (b"OK (not found)", b"OK (rate limited)")
+"""The answers, with status 200, to calls that Healthchecks has not counted."""
 _MOST_DEFERRED = 100
 """E-mails that are kept for a recipient whom the server refuses temporarily."""
 _DEFERRED_PAUSE = 60.0
@@ -181,6 +185,37 @@ class ChatChannel(Channel):
         return ""
 
 
+class WatchdogChannel(Channel):
+    """`watchdog+https://HOST/PATH`: an outside monitor, which raises an alarm when calls stop."""
+
+    def __init__(self, control: Control, url: SplitResult) -> None:
+        _read_pairs(url.fragment, ("every",))
+        super().__init__(control, url)
+        self._url = url._replace(fragment="").geturl().removeprefix("watchdog+")
+        if url.scheme not in ("watchdog+http", "watchdog+https"):
+            raise Misconfigured("expected watchdog+https://HOST/PATH")
+        http_exchange.split(self._url)
+        if self.options.every < _SHORTEST_INTERVAL:
+            raise Misconfigured(f"every must be at least {_SHORTEST_INTERVAL:g}s")
+
+    def accepts(self, alert: Alert) -> bool:
+        """Refuse all alerts: a call would tell the monitor that the cluster works."""
+        return False
+
+    def send(self, message: AlertMessage, key: str) -> str:
+        """Call the monitor as a test."""
+        self.call()
+        return ""
+
+    def call(self) -> None:
+        """Tell the monitor that the cluster works."""
+        response = http_client.request(
+            "GET", self._url, timeout=_HTTP_TIMEOUT, follow=False, name="to the monitor"
+        )
+        if (answer := response.body.strip()) in _IGNORED:
+            raise Misconfigured(f"the monitor has ignored the call: {answer.decode()}")
+
+
 class SocketChannel(Channel):
     """`socket:NETWORK/PROCESSOR.SOCKET?keys=KEY,KEY`."""
 
@@ -245,6 +280,7 @@ CHANNELS: dict[str, Callable[[Control, SplitResult], Channel]] = {
     "smtp": MailChannel,
     "smtps": MailChannel,
     "socket": SocketChannel,
+    "watchdog": WatchdogChannel,
 }
 
 

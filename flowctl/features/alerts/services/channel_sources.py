@@ -25,7 +25,8 @@ GROUP = "flowctl.adaptors"
 
 Each is a function that takes a URL and returns one that delivers documents.
 """
-FOR_ALERTS = frozenset({"slack", "smtp", "smtps", "socket"})
+WATCHDOG = "watchdog"
+FOR_ALERTS = frozenset({"slack", "smtp", "smtps", "socket", WATCHDOG})
 """The names of the adaptors in `alert_channels.py`, which takes time to import."""
 
 

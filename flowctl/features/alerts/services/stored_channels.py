@@ -11,10 +11,11 @@ from collections.abc import Callable
 from msgspec import structs
 
 from flowctl.base.config.adaptor_urls import redact_url
-from flowctl.errors import InvalidInput, NotFound
+from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.features.alerts.services import channel_sources
 from flowctl.model.cluster.alerts import CHANNEL_NETWORK, StoredChannel, channel_secret_name
 from flowctl.model.cluster.journal import Entry
+from flowctl.model.cluster.releases import is_older
 from flowctl.recipe.syntax.scalars import NAME
 from flowctl.services import change_log
 from flowctl.services.access import secret_values
@@ -22,9 +23,10 @@ from flowctl.services.control import Control
 
 LONGEST_URL = 8192
 """Characters; web servers accept no longer ones."""
+_WATCHDOG_RELEASE = "0.8.0"
 FORMS = (
-    "smtp://USER:PASSWORD@HOST:587?to=ADDRESS, slack+https://HOST/PATH or "
-    "socket:NETWORK/PROCESSOR.SOCKET"
+    "smtp://USER:PASSWORD@HOST:587?to=ADDRESS, slack+https://HOST/PATH, "
+    "socket:NETWORK/PROCESSOR.SOCKET or watchdog+https://HOST/PATH"
 )
 
 
@@ -71,6 +73,8 @@ def set_channel(control: Control, name: str, url: str) -> StoredChannel:
     check_name(name)
     url = url.strip()
     identity = _identity_of(control, url)
+    if channel_sources.adaptor_name(url) == channel_sources.WATCHDOG:
+        _refuse_older_schedulers(control)
     secret = secret_values.encrypt(control, CHANNEL_NETWORK, channel_secret_name(name), url)
     channel = StoredChannel(
         name=name,
@@ -111,11 +115,21 @@ def _identity_of(control: Control, url: str) -> str:
     return source.channel.identity
 
 
+def _refuse_older_schedulers(control: Control) -> None:
+    """Raise `Refused` while a scheduler runs that a watchdog would keep from sending alerts."""
+    for scheduler in control.store.schedulers.schedulers():
+        if scheduler.is_running and is_older(scheduler.release, _WATCHDOG_RELEASE):
+            raise Refused(
+                f"scheduler {scheduler.name} runs {scheduler.release}, which knows no watchdog",
+                remedy="complete the upgrade first",
+            )
+
+
 def _address_of(url: str) -> str:
     """Return a valid URL without its secrets, but with its recipients and options."""
     before, _, options = url.partition("#")
     # The query of a webhook may be a token.
-    query = "" if url.lower().startswith("slack") else before.partition("?")[2]
+    query = "" if "+http" in url.partition(":")[0].lower() else before.partition("?")[2]
     return redact_url(url) + (query and f"?{query}") + (options and f"#{options}")
 
 

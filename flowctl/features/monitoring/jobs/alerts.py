@@ -128,6 +128,9 @@ class AlertMonitor:
             for alert in new:
                 log.warning("alert %s: %s", alert.rule, alert.sentence)
         self._update(rules, list(active.values()), readings, texts, now)
+        # Last, so that the monitor also notices a leader that cannot evaluate the alerts.
+        if _can_work(snapshot):
+            self._adaptors.call_watchdogs()
         return len(new) + len(cleared)
 
     def _update(
@@ -277,6 +280,12 @@ class AlertMonitor:
             )
             for socket in due
         }
+
+
+def _can_work(snapshot: Snapshot) -> bool:
+    """Return whether the broker accepts messages, and an agent can execute them."""
+    serving = (AgentStatus.RUNNING, AgentStatus.DRAINING)
+    return not snapshot.blocked and any(agent.status in serving for agent in snapshot.fleet.agents)
 
 
 def _may_have_work(snapshot: Snapshot) -> bool:

@@ -16,7 +16,7 @@ import threading
 from collections.abc import Callable, Sequence
 from functools import partial
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from flowctl.base.failpoints import reach
 from flowctl.base.system import entry_points
@@ -29,12 +29,13 @@ from flowctl.model.calls.call_events import Mark
 from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.alerts import AlertChange, StoredChannel
 from flowctl.model.ids import derived_id, new_id
+from flowctl.services.cluster import obstacles
 from flowctl.services.control import Control
 from flowctl.services.records import stream
 from flowctl.services.records.stream import EventFilter
 
 if TYPE_CHECKING:
-    from flowctl.features.alerts.services.alert_channels import Channel
+    from flowctl.features.alerts.services.alert_channels import Channel, WatchdogChannel
 
 log = logging.getLogger(__name__)
 
@@ -49,6 +50,8 @@ _REOPEN_AFTER = 10.0
 """Seconds until channels that could not be opened are tried again."""
 _MAX_RETRY_AFTER = 3600.0
 """Maximum seconds of a pause that a server requests."""
+_WATCHDOG_LEAD = 2.5
+"""Seconds by which the call of a watchdog may be early: half the time between its turns."""
 _USUAL_DELAY = 5.0
 """Seconds that a delivery may take without being a sign of trouble."""
 
@@ -263,6 +266,21 @@ class AlertAdaptor(Adaptor):
             log.warning("%s: %s", self.place, self._without_secrets(refused))
 
 
+class WatchdogAdaptor(AlertAdaptor):
+    """Calls an outside monitor at intervals; it gets a turn only while the cluster works."""
+
+    _PAUSES = Backoff(2.0, 10.0)
+
+    def _work(self) -> None:
+        channel = cast("WatchdogChannel", self._open())
+        now = self._control.clock.monotonic()
+        # Rather early than late: the next turn comes only after some seconds.
+        is_due = now - self._sent_at >= channel.options.every - _WATCHDOG_LEAD
+        if is_due and not obstacles.database(self._control):
+            channel.call()
+            self._sent_at = now
+
+
 class Adaptors:
     """The adaptors of the settings and the stored channels, in one term."""
 
@@ -297,7 +315,9 @@ class Adaptors:
         for adaptor in self._channels:
             if adaptor.source == source:
                 return adaptor
-        successor = AlertAdaptor(self._control, source, self._term)
+        is_watchdog = channel_sources.adaptor_name(source.url) == channel_sources.WATCHDOG
+        kind = WatchdogAdaptor if is_watchdog else AlertAdaptor
+        successor = kind(self._control, source, self._term)
         for adaptor in self._channels:
             successor.wait_for(adaptor)
         return successor
@@ -316,12 +336,19 @@ class Adaptors:
         """
         adaptors = [*self._for_events, *self.channels()]
         for adaptor in adaptors:
-            adaptor.turn()
+            if not isinstance(adaptor, WatchdogAdaptor):
+                adaptor.turn()
         if troubles := [
             f"{adaptor.place}: {adaptor.error}" for adaptor in adaptors if adaptor.error
         ]:
             raise Misconfigured("; ".join(troubles))
         return len(adaptors)
+
+    def call_watchdogs(self) -> None:
+        """Tell the outside monitors that the cluster works, if that is due."""
+        for adaptor in self.channels():
+            if isinstance(adaptor, WatchdogAdaptor):
+                adaptor.turn()
 
     def finish(self, timeout: float) -> None:
         """Wait for running deliveries of alerts, at most `timeout` seconds."""
