@@ -90,7 +90,8 @@ Scheduler = Annotated[
     bool | None,
     typer.Option(
         "--scheduler/--no-scheduler",
-        help="Run a scheduler on the hosts, too (default with --servers: until there are two).",
+        help="Run a scheduler on the hosts, too (default with --servers: until there are two, "
+        "and on each member of replicated servers).",
     ),
 ]
 Python = Annotated[

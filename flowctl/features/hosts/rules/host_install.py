@@ -17,7 +17,7 @@ The name of a *release* consists of the version, a digest of its wheel, and a ra
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from hashlib import sha256
 
 import msgspec
@@ -28,6 +28,7 @@ from flowctl.base import decoding
 from flowctl.base.config import installed_cluster, url_files
 from flowctl.base.config.addresses import with_login
 from flowctl.errors import InvalidInput, Refused
+from flowctl.features.hosts.rules.nightly_backups import TIMER
 
 LEAST = (3, 11)
 ROOT_PATH = "/opt/flowctl"
@@ -75,11 +76,15 @@ def is_stale(release):
     name = os.path.basename(python)
     is_other = name.startswith("python3.") and not os.path.isdir(os.path.join(release, "lib", name))
     return is_other or not os.path.exists(python)
+try:
+    backup_time = re.findall("OnCalendar=(.*)", open("/etc/systemd/system/{TIMER}").read())[0]
+except (OSError, ValueError, IndexError):
+    backup_time = ""
 releases = [current, *map(os.path.dirname, built)]
 print(json.dumps(dict(
     stale=[os.path.basename(release) for release in releases if is_stale(release)],
     python=sys.version_info[:3], path=path, hostname=socket.gethostname(), order=order,
-    pip=bool(u.find_spec("ensurepip")),
+    pip=bool(u.find_spec("ensurepip")), backup_time=backup_time,
     release=os.path.basename(current) if os.path.isdir(current) else "",
     built=sorted(os.path.basename(os.path.dirname(file)) for file in built),
 )))
@@ -240,6 +245,8 @@ class HostFacts(Struct, frozen=True, kw_only=True):
     """The complete releases in the folder, except those of versions that did not mark them."""
     stale: tuple[str, ...] = ()
     """The releases whose Python is gone or has another version, as after a system upgrade."""
+    backup_time: str = ""
+    """When it makes the nightly backups; empty if it makes none."""
 
 
 class RequestedOptions(Struct, frozen=True, kw_only=True):
@@ -333,13 +340,19 @@ def copy_name(content: bytes, *, is_private: bool) -> str:
     return f"{kind}{sha256(content).hexdigest()[:16]}.pem"
 
 
-def choose_schedulers(new_hosts: Sequence[str], present: int) -> Sequence[str]:
+def choose_schedulers(
+    new_hosts: Sequence[str], present: int, members: Collection[str] = ()
+) -> Sequence[str]:
     """Return the new hosts that get a scheduler, in a cluster that has `present` ones.
+
+    Each of the `members` of replicated servers gets one, so that the last can report the outage.
 
     >>> choose_schedulers(["h1", "h2", "h3"], 0), choose_schedulers(["h4"], 3)
     (['h1', 'h2'], [])
     """
-    return new_hosts[: max(0, SCHEDULERS - present)]
+    chosen = [host for host in new_hosts if host in members]
+    others = [host for host in new_hosts if host not in members]
+    return [*chosen, *others[: max(0, SCHEDULERS - present - len(chosen))]]
 
 
 def is_release(name: str) -> bool:

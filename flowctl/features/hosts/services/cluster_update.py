@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 
 from flowctl.errors import FlowError
+from flowctl.features.hosts.rules import nightly_backups
 from flowctl.features.hosts.rules.host_install import RequestedOptions
 from flowctl.features.hosts.rules.nightly_backups import OFF, BackupPlace
 from flowctl.features.hosts.rules.servers import member_settings, members
@@ -93,6 +94,9 @@ class ClusterUpdate:
         """Yield each change with the name of its host."""
         for member in self._members:
             yield member.name, member_settings.CHANGE
+        for name, surveyed in self._installation.surveyed.items():
+            time = surveyed.facts.backup_time if surveyed.facts else ""
+            yield from ((name, line) for line in nightly_backups.describe_time(time))
         if self._backups:
             yield from self._backups.plan(self._nightly, self._listed)
 
@@ -101,6 +105,11 @@ class ClusterUpdate:
         yield from self._warnings
         for member in self._members[:1]:
             yield from ((member.name, line) for line in members.system_warnings(member.facts))
+        hostnames = {name for member in self._members for name in member.facts.hostnames}
+        for name, host in self._installation.surveyed.items():
+            if host.hostname.lower() in hostnames and host.config and not host.config.scheduler:
+                yield name, "warning: without a scheduler, it cannot report the loss of the others"
+                yield name, f"try: flowctl host install {name} --scheduler"
         if self._backups:
             yield from self._backups.warnings(self._nightly, self._listed)
             if self._is_offer and self._backups.plan(self._nightly, self._listed):

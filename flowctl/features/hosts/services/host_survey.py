@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from flowctl.errors import Denied, Refused
 from flowctl.features.hosts.rules import host_install as plans
+from flowctl.features.hosts.rules import nightly_backups
 from flowctl.features.hosts.rules.host_install import HostConfig, HostFacts, InstalledConfig
 from flowctl.features.hosts.services import (
     host_access,
@@ -93,6 +94,7 @@ def describe(surveyed: SurveyedHost, config: HostConfig, package: str) -> Iterat
     if surveyed.config and not surveyed.config.accounts:
         yield "give accounts to the daemons that have the owner's URLs, if the servers allow it"
     yield from _changed_options(before, config)
+    yield from nightly_backups.describe_time(facts.backup_time if facts else "")
 
 
 def _changed_options(before: InstalledConfig, config: HostConfig) -> Iterator[str]:

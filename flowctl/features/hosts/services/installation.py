@@ -118,12 +118,17 @@ class Installation:
         """Give single hosts, by name, other options than the rest."""
         self._options = options
 
-    def add_schedulers(self, others: Collection[str]) -> None:
-        """Give new hosts the schedulers that the cluster lacks; `others` are agents with one."""
+    def add_schedulers(self, others: Collection[str], members: Collection[str] = ()) -> None:
+        """Give new hosts the schedulers that the cluster lacks; `others` are agents with one.
+
+        `members` are the hosts that have replicated servers.
+        """
         hosts = self.surveyed.values()
         elsewhere = set(others) - {host.hostname for host in hosts}
         present = len(elsewhere) + sum(1 for host in hosts if host.config and host.config.scheduler)
-        self._new_schedulers = plans.choose_schedulers(self.scheduler_candidates(), present)
+        self._new_schedulers = plans.choose_schedulers(
+            self.scheduler_candidates(), present, members
+        )
 
     def scheduler_candidates(self) -> list[str]:
         """Return the names of the new hosts, unless the user has decided on their schedulers."""

@@ -167,7 +167,7 @@ def planned_update(
     """Return the update of h2 and h3, whose servers are on three members of 0.7.0."""
 
     def survey(host: HostAddress, _report: object) -> SurveyedHost:
-        facts = HostFacts(python=(3, 11, 0), path="", hostname="", pip=True)
+        facts = HostFacts(python=(3, 11, 0), path="", hostname="", pip=True, backup_time=time)
         return SurveyedHost(host, host.name, facts, has_services=True)
 
     def member(address: HostAddress, _report: object) -> SimpleNamespace:
@@ -205,6 +205,21 @@ def test_an_upgrade_offers_no_backups_after_they_were_declined(
         update.set_up_backups([])
         assert [record.host for record in control.store.backups.records()] == [""]
         assert [host.job for host in hosts.values()] == [BackupJob(), BackupJob()]
+
+
+@pytest.mark.parametrize(("before", "after"), [("03:15", TIME), ("01:00", "01:00"), (TIME, TIME)])
+def test_an_upgrade_moves_only_the_former_time_of_the_backups(
+    control: Control, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, before: str, after: str
+) -> None:
+    control.store.backups.put(ON_H3)
+    update, _ = planned_update(control, monkeypatch, None, before)
+    assert (("h3", f"move the nightly backup from {before} to {TIME}") in update.plan()) == (
+        before != after
+    )
+    timer = tmp_path / backup_timer.TIMER
+    timer.write_text(f"[Timer]\nOnCalendar={before}\n")
+    backup_timer.update_time(tmp_path)
+    assert timer.read_text() == f"[Timer]\nOnCalendar={after}\n"
 
 
 def test_installed_servers_get_backups_only_with_their_keys(

@@ -161,6 +161,14 @@ def test_new_hosts_get_the_schedulers_that_the_cluster_lacks(
 
 
 @pytest.mark.usefixtures("hosts")
+def test_each_new_member_of_replicated_servers_gets_a_scheduler() -> None:
+    members = ["new2", "new3", "new4"]
+    made = surveyed("new1", *members)
+    made.add_schedulers([], members)
+    assert [name for name, line in made.plan(*OLD) if "scheduler" in line] == members
+
+
+@pytest.mark.usefixtures("hosts")
 def test_the_second_of_two_hosts_with_one_name_is_refused() -> None:
     (outcome,) = surveyed("new:22", "new:23").outcomes
     assert (outcome.host, outcome.message) == (

@@ -78,7 +78,9 @@ class RecoveredHosts:
             for host in self.with_fate(HostFate.SURVIVES)
         }
         without = [name for name, config in configs.items() if not (config and config.scheduler)]
-        for name in plans.choose_schedulers([*fresh, *without], len(configs) - len(without)):
+        members = self._servers.members_among(self._surveyed)
+        present = len(configs) - len(without)
+        for name in plans.choose_schedulers([*fresh, *without], present, members):
             options[name] = replace(options.get(name, RequestedOptions()), scheduler=True)
         return options
 

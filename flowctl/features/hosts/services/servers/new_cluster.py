@@ -58,9 +58,10 @@ class NewCluster:
         self._names = url_names(self._plans)
         if not installation.surveyed:
             raise Refused("none of the hosts can be installed; nothing was changed")
+        self._members = servers.members_among(installation.surveyed)
         if self.is_new:
             self._check_no_host_moves()
-            installation.add_schedulers(())
+            installation.add_schedulers((), self._members)
         self._check_replaced_members()
         if replaces_authority and any(host.facts.is_begun for host in servers.hosts):
             self._check_all_members_run()
@@ -76,7 +77,8 @@ class NewCluster:
         yield from self._installation.plan(*urls)
         if not self.is_new:
             for name in self._installation.scheduler_candidates():
-                yield name, f"add a scheduler, if the cluster has fewer than {SCHEDULERS}"
+                condition = f", if the cluster has fewer than {SCHEDULERS}"
+                yield name, f"add a scheduler{'' if name in self._members else condition}"
         if known is None:
             name = server_context.free_name(self._settings, self._names[0])
             yield HERE, f"add the context {name}, and select it"
@@ -87,6 +89,8 @@ class NewCluster:
         """Return each warning about the servers, with the name of its host."""
         first = self._servers.hosts[0]
         warnings = [(first.name, line) for line in system_upgrade.plan_warnings(first.facts)]
+        if self._servers.is_replicated:
+            warnings += [(first.name, line) for line in members.system_warnings(first.facts)]
         for name, plan in self._plans.items():
             warnings += [(name, line) for line in members.replacement_warnings(plan)]
         return warnings
@@ -121,7 +125,7 @@ class NewCluster:
         running = [
             scheduler.host for scheduler in fleet.schedulers(control) if scheduler.is_running
         ]
-        self._installation.add_schedulers(running)
+        self._installation.add_schedulers(running, self._members)
         self._installation.run(control, ended)
         host_accounts.allow_monitoring(control)
 

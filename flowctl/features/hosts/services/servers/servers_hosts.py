@@ -21,6 +21,7 @@ from flowctl.features.hosts.rules.servers.facts import ServersFacts
 from flowctl.features.hosts.rules.servers.names import Machine, PortState
 from flowctl.features.hosts.services import ssh
 from flowctl.features.hosts.services.addresses import HostAddress
+from flowctl.features.hosts.services.host_survey import SurveyedHost
 from flowctl.features.hosts.services.servers import authority, member_setup, setup
 from flowctl.features.hosts.services.servers.machines import RemoteMachine, ThisMachine
 from flowctl.features.hosts.services.servers.member_setup import Member
@@ -63,6 +64,12 @@ class ServersHosts:
     def is_named(self, hostname: str) -> bool:
         """Return whether one is the machine with a host name, whatever `ssh` calls it."""
         return any(hostname.lower() in host.facts.hostnames for host in self.hosts)
+
+    def members_among(self, surveyed: Mapping[str, SurveyedHost]) -> list[str]:
+        """Return the names of those hosts that are members of replicated servers."""
+        if not self.is_replicated:
+            return []
+        return [name for name, host in surveyed.items() if self.is_named(host.hostname)]
 
     def has_other_database(self, name: str) -> bool:
         """Return whether Postgres answers on the host with a name, and that is none of these."""
