@@ -1,7 +1,7 @@
 """Where the outcome of a call goes in its composition, for the graph. Pure.
 
 Only its outcome shows whether a step has returned a value or a composition. So each call reports
-its own *links*: to the first steps of the composition that it has returned, or else to the steps
+its own `Link`s: to the first steps of the composition that it has returned, or else to the steps
 that receive its outcome. These may be in an outer canvas.
 """
 

@@ -1,7 +1,8 @@
 """Collects the moves of canvases in one pass of a commit, as messages and records. Pure.
 
-The *cause* of a move is the call whose outcome it follows from. Its *owner* is the call of the
-commit that sends its messages. They differ when the end of a canvas completes a step of another.
+Each move names two calls: the move follows from the outcome of `cause`, and `owner` is the call of
+the commit that sends the messages. The two differ when the end of one canvas completes a step of
+another canvas.
 """
 
 from __future__ import annotations

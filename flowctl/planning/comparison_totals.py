@@ -1,10 +1,10 @@
 """What the findings of single calls add up to, for `flowctl plan --against`.
 
 Each finding compares old and new code on one input. If their outputs differ, one version runs a
-second time, and a change *varies* if that run differs as well
+second time, and `varies` marks the changes that occur there too
 (`model/calls/output_differences.py`). A random field can be equal in the second run by chance, so a
-kind of change that varies often enough is *noise* in all calls, and is ignored. The field `.` is
-the whole result.
+kind of change that varies often enough is ignored in all calls, as noise. The field `.` is the
+whole result.
 """
 
 from __future__ import annotations

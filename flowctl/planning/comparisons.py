@@ -1,19 +1,18 @@
 """Compares the calls and runs of both versions of a rollout, and so collects its evidence.
 
-The *canary* is the new version, and a *side* is one of the two versions. Each of the `MEASURES`
-tests two *claims*: that the new version is worse, and that it is good enough. `verdict.py` decides
-from their odds.
+Each of the `MEASURES` tests two hypotheses: that the new version is worse, and that it is good
+enough. `verdict.py` decides from their odds.
 
 Each value of one version is compared with the values of the other that ended just before it at the
 same socket, so an outage or a change of the load affects both alike. A comparison gives a score of
--1 or more, and the odds of a claim are multiplied by `1 + stake * score`; a *stake* is the part of
-the odds that one comparison risks. If the claim is false, the mean score is not positive, and the
-odds ever reach `n` with a probability of at most `1/n` (Ville's inequality), however often they are
-looked at.
+-1 or more, and the odds of a hypothesis are multiplied by `1 + stake * score`; `stake` is the part
+of the odds that one comparison risks. If the hypothesis is false, the mean score is not positive,
+and the odds ever reach `n` with a probability of at most `1/n` (Ville's inequality), however often
+they are looked at.
 
 The run decides the side, and calls of a run tend to fail together, so a run counts once in each
-measure of a socket. The measures of its *first call* there show a broken version early. Those of
-the *whole run* follow when it has ended, and show a fault in the last round of a loop or in one
+measure of a socket. The measures of its first call there show a broken version early. The measures
+of the whole run follow when it has ended, and show a fault in the last round of a loop or in one
 item of a map.
 """
 
@@ -64,7 +63,8 @@ USUAL_CALLS = 50
 
 
 _Gains = tuple[list[float], list[float]]
-"""Each stake times the score, for the claims that the new version is worse, and that it is good
+"""Each stake times the score, for the hypotheses that the new version is worse, and that it is
+good
 enough.
 """
 

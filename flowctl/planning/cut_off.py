@@ -2,7 +2,7 @@
 
 They lack the broker, or have a full disk or a failing check.
 
-The scheduler counts a stalled agent as *cut off* after a grace period, and an unhealthy one at once
+The scheduler counts a stalled agent as cut off after a grace period, and an unhealthy one at once
 (`schedulerd/fleet/fleet_health.py`). `plan_around` has no separate rules: it runs the usual planner
 on an altered snapshot.
 """

@@ -1,10 +1,10 @@
 """The free slots, memory and GPUs of each agent during one planning run.
 
-Retired deployments keep theirs until their worker has ended, so what is assigned is really free and
-no agent is overcommitted.
+Retired deployments keep their resources until their worker has ended, so what is assigned is really
+free and no agent is overcommitted.
 
-The built-in strategies choose the emptiest agents, or the fullest if the strategy *packs*.
-`best_hosts` pops these from a heap, and `take` puts them back with what they then have free.
+The built-in strategies choose the emptiest agents, or with `packs` the fullest. `best_hosts` pops
+these from a heap, and `take` puts them back with what they then have free.
 """
 
 from __future__ import annotations

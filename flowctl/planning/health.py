@@ -1,7 +1,7 @@
 """The health of a processor by its deployments and workers, and its way to the desired state.
 
-The scheduler computes `health` and stores it with the processor; `progress` reads what is stored. A
-deployment is *active* unless it is being removed. `moving/move.py` explains moves and standbys.
+The scheduler computes `health` and stores it with the processor; `progress` reads what is stored.
+Deployments that are being removed do not count as active.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """What followed from calls: outputs, the joins that took these, and later canvas steps. Pure.
 
-A replay of many calls uses this to find which other calls each one caused. The *sources* are the
+A replay of many calls uses this to find which other calls each one caused. `sources` are the
 selected calls. A call follows from its parent, from the values that its join took, and from the
 steps of its canvas that ended before it was sent.
 """

@@ -1,6 +1,6 @@
 """Which due times of a schedule run now, wait or are skipped, by its `overlap`.
 
-A *backfill* is a due time in the past that is made up for, on request or by `catchup: all`.
+Due times in the past are backfilled on request or by `catchup: all`.
 """
 
 from __future__ import annotations

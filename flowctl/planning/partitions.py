@@ -1,9 +1,8 @@
 """Which calls of a partition may start, and in which order partitions take turns.
 
-A *partition* is the calls with the same value of a field, such as those of one customer. A call
-first needs a *place*: the permission of the limit to start. It then gets a *turn*, a number by
-which it waits for an executor. With turns 1, 3 and 5 for customer A, of which 1 has started, a call
-of B gets 2. `state/calls/places.py` stores both. Times are microseconds.
+A call first needs a place in its limit, and then waits for an executor by its turn. With turns 1, 3
+and 5 for customer A, of which 1 has started, a call of B gets 2. `state/calls/places.py` stores
+both. Times are microseconds.
 """
 
 from __future__ import annotations

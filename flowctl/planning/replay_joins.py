@@ -1,7 +1,7 @@
 """What a join does with a replayed call's result, which comes without the other values. Pure.
 
 For example, `price` and `stock` feed the join `bill`, and only a call of `price` is replayed. That
-call is the *source*. With `by: run`, the recorded value of `stock` can be sent again beside it.
+call is the `source`. With `by: run`, the recorded value of `stock` can be sent again beside it.
 With `by` a field, the join stays incomplete. Without `by`, it would take the `stock` of another
 run. A join with `latest` needs nothing.
 """

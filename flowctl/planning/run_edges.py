@@ -1,6 +1,6 @@
 """Counts how often a run went from one socket to another without a plug, from its records. Pure.
 
-The *children* of a composition, or of a pattern in it, run in *stages*: each stage gets the results
+The children of a composition, or of a pattern in it, run in stages, and each stage gets the results
 of the one before. A pipeline has a stage for each child, and a list has one. The outermost pattern
 of a returned composition has no record (`model/calls/returned_patterns.py`).
 """

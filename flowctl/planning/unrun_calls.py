@@ -1,12 +1,10 @@
-"""What follows when a message ends without a worker: it expired, was purged or orphaned. Pure.
+"""What follows when a message ends without a worker: it expired, was purged or lost its queue.
 
 The call fails or is cancelled as if a worker had ended it, so gathers, canvases and error plugs
-continue.
+continue. A message loses its queue when its socket or plug is removed. Pure.
 
-A message is *orphaned* if its socket or plug was removed. The same code ends a value after the
-timeout of its join (`timed_out`), and a failed call that a user deletes (`given_up`).
-`model/calls/tickets.py` defines ticket, collector and absence; `failed_tickets.py` beside it
-defines report, and decides what the collectors get.
+The same code ends a value after the timeout of its join (`timed_out`), and a failed call that a
+user deletes (`given_up`). `model/calls/failed_tickets.py` decides what the collectors get.
 """
 
 from __future__ import annotations

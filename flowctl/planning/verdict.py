@@ -1,6 +1,6 @@
 """Decides from the evidence of both versions whether a canary is promoted or withdrawn.
 
-`comparisons.py` collects the evidence, and explains measures, claims and odds. The canary is
+`comparisons.py` collects the evidence, and explains measures, hypotheses and odds. The canary is
 withdrawn if the odds of "worse" reach `WITHDRAWAL_ODDS` in any measure, and promoted if those of
 "good enough" reach `PROMOTION_ODDS` in all that `progress` reads. A promotion also needs whole runs
 that succeed at all sockets of a processor.
@@ -8,8 +8,8 @@ that succeed at all sockets of a processor.
 In a burst, one side can end all its calls before the other, which leaves few comparisons; so the
 total failures are compared as well, whenever all calls have ended.
 
-A *new socket* is one that only the canary has. It has no calls to be compared with, so its outcomes
-are judged by fixed shares.
+A socket that only the canary has is called new. It has no calls to be compared with, so its
+outcomes are judged by fixed shares.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Events of calls: workers pack those of a commit into one event, and readers unpack them.
 
-Readers see one event as several *documents* (`model/cluster/event_documents.py`), so a `Mark` also
-counts those.
+A reader gets a document for each call in the event (`model/cluster/event_documents.py`), so a
+`Mark` also counts documents.
 """
 
 from __future__ import annotations

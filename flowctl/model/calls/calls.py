@@ -1,7 +1,4 @@
-"""Records of calls: their state, result and events.
-
-A *composition* is a set of calls with one result, and its *steps* are those calls.
-"""
+"""Records of calls: their state, result and events."""
 
 from __future__ import annotations
 

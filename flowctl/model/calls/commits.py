@@ -1,10 +1,6 @@
 """The data that a worker commits for a delivery, and what is on record of it before.
 
-A *commit* stores the outcome of a call in one transaction with the messages that it sends
-(`state/calls/commit.py`). These wait in the *outbox*, a table, until the worker has published them.
-A send is a *repeat* if a call with its ID is on record already, as with an idempotency key. A
-*stream* is a generator whose values are passed on while it runs. `held_calls.py` defines place and
-partition.
+`state/calls/commit.py` writes the data.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """A returned composition in the form in which `flowctl plan --against` compares it.
 
-Its *outline* is one line with the tasks and their order. The arguments and times of its steps are
-separate fields, so that one which varies between two runs hides no other change.
+One line has the tasks and their order. The arguments and times of the steps are separate fields, so
+that a value which varies between two runs hides no other change.
 """
 
 from __future__ import annotations

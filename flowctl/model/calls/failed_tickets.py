@@ -1,19 +1,18 @@
 """What becomes of the tickets of a call that fails or is cancelled: `on_failure` decides. Pure.
 
-`tickets.py` defines ticket, collector, absence, late and surplus. The rules for users are under
-"Failure" in `docs/reference/flows.md`.
+The rules for users are under "Failure" in `docs/reference/flows.md`.
 
-The call either *keeps* a ticket, so that the collector waits for its retry, or *releases* it, so
-that the collector continues. For example, `bill` gathers the results of `price`, and a call of
+The call either keeps a ticket, so that the collector waits for its retry, or releases the ticket,
+so that the collector continues. For example, `bill` gathers the results of `price`, and a call of
 `price` fails:
 
 - With `on_failure: wait`, the call keeps its ticket, and sends nothing to `bill`.
-- With `fail`, it keeps the ticket too, and sends a *notice*: a message that lets a call of `bill`
-  fail. The values stay in the gather for the retry.
-- With `omit`, it releases the ticket in an absence. An *omission*, which is a cancelled call of
-  `bill`, makes the run partial.
-- If an error plug of `price` leads to `bill`, the call releases the ticket in its *report*, the
-  message over that plug. What follows from the report is the *substitute* for the price.
+- With `fail`, it keeps the ticket too, and sends a notice, which lets a call of `bill` fail. The
+  values stay in the gather for the retry.
+- With `omit`, it releases the ticket in an absence. A cancelled call of `bill` records the
+  omission, and makes the run partial.
+- If an error plug of `price` leads to `bill`, the call releases the ticket in the failure report
+  that it sends over that plug. What follows from the report is the substitute for the price.
 
 A cancelled call has no retry, so it also sends a notice to a gather that would wait.
 """

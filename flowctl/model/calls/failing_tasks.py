@@ -1,8 +1,8 @@
 """The definition of a failing task, for `top`, the graph, `status`, alerts, metrics and canaries.
 
-An *attempt* fails if it ends with an error, whether or not a retry or a handler follows. A *call*
-fails if its last attempt does, and no composition catches that. A *run* fails by the task of such a
-call. An exception that the task declares as expected counts for none of them.
+An attempt fails if it ends with an error, whether or not a retry or a handler follows. A call fails
+if its last attempt does, and no composition catches that. A run with a failed call counts for the
+task of that call. An exception that the task declares as expected counts for none of them.
 """
 
 from __future__ import annotations

@@ -1,8 +1,6 @@
 """Held calls: their messages wait in the database instead of a queue, and use no worker.
 
-A *partition* is the calls with the same value of a field, such as those of one customer. A *place*
-is the permission of a limit for one call of a partition to start. Workers *take* the calls whose
-turn has come; `state/calls/partitions.py` shows the way of a call.
+`state/calls/partitions.py` shows the stages of a held call.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Inputs that only their function may see: of a socket with `hide_input`, or hidden by a sender.
 
-Messages keep such an input. Records, failures and screens get a *stand-in* instead: a text with the
-content type `HIDDEN`. A record stores it without a content type, so it counts as having no input.
+Messages keep the input. Records, failures and screens get a stand-in text instead, with the content
+type `HIDDEN`. A record stores that text without a content type, so the call counts as having no
+input.
 """
 
 from __future__ import annotations

@@ -2,8 +2,8 @@
 
 Each value arrives as a message and is stored in a `Slot`. Values with the same `key` are combined,
 by one of three modes: `zip` uses each value once, `latest` keeps the latest value of each argument,
-and `gather` waits for all values that descend from one call. The last serves gathers and the joins
-of forks; `tickets.py` defines ticket, collector, fork and absence.
+and `gather` waits for all values that descend from one call. The mode `gather` serves gathers and
+the joins of forks (`tickets.py`).
 """
 
 from __future__ import annotations

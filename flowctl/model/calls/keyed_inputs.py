@@ -1,8 +1,8 @@
 """Fingerprints of messages with keys, and the report of a dropped one whose input is new.
 
-Of the messages with one idempotency key, only the first runs. A *fingerprint* is a hash of its
-input (`portable/formats/fingerprints.py`), which shows whether a later one had other arguments.
-Arguments that are sent `together` are separate messages of one call.
+Of the messages with one idempotency key, only the first runs. A hash of its input
+(`portable/formats/fingerprints.py`) shows whether a later message had other arguments. Arguments
+that are sent `together` are separate messages of one call.
 """
 
 from __future__ import annotations

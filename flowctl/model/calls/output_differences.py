@@ -1,9 +1,9 @@
 """The fields in which the outputs of two calls differ.
 
 `flowctl plan --against` compares the outputs of old and new code. Times and random values differ in
-any case, so one version runs a second time: a field *varies* if it differs between these two runs
-as well. Changes are of one *kind* if they have the same `aspect` at the same field; of the indexes
-in a path only a final one counts.
+any case, so one version runs a second time: `varies` marks a field that differs between these two
+runs as well. Changes with the same `aspect` at the same field have the same `kind`; of the indexes
+in a path, only a final one counts.
 """
 
 from __future__ import annotations

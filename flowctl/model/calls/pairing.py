@@ -1,9 +1,9 @@
 """Combines the values that descend from one fork into the calls of their join. Pure.
 
-`tickets.py` defines fork and absence. The *position* of a value has its index in each generator
-between the fork and the join. A value also belongs to all positions inside its own. For example,
-`left` gets one value at `()`, and `right` gets values at `(0,)` and `(1,)`: the join runs twice,
-both times with the same `left`.
+The position of a value is a tuple, with the index of the value in each generator between the fork
+and the join. A value also belongs to all positions inside its own. For example, `left` gets one
+value at `()`, and `right` gets values at `(0,)` and `(1,)`: the join runs twice, both times with
+the same `left`.
 
 A position that lacks an argument fails, unless an absence explains that: then it is skipped. An
 absence that reports a failure skips the position in any case.

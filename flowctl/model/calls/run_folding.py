@@ -1,8 +1,8 @@
 """Chooses the rows of a run (`run_nodes.py`) that a screen shows.
 
-Lists and loops are folded, and so is everything inside their parts. A node is *revealed* by
-unfolding just enough to show it: the lists around it then show only that part and those with
-problems.
+Lists and loops are folded, and so is everything inside them. To reveal a node, just enough is
+unfolded: each list around the node shows only the child that contains the node, and the children
+with problems.
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
-"""A run as people read it: a tree whose *nodes* are calls, chains, lists and loops.
+"""A run as people read it: a tree whose nodes are calls, chains, lists and loops.
 
-A *list* is a `map` or `parallel`, or the many calls that one call has sent to one task. Its
-children are its *parts*. A *loop* is a task that returns a call of itself, or a cycle of sends or
-plugs, and its children are *rounds*. Of a large run only some records are read; a node is *unread*
-until the calls directly below it have been looked up.
+A list node stands for a `map` or `parallel`, or for the many calls that one call has sent to one
+task. A loop node stands for a task that returns a call of itself, or for a cycle of sends or plugs,
+and has a child for each round. Of a large run only some records are read, so a node is unread until
+the calls directly below it have been looked up.
 
-`run_trees.py` builds the tree, `run_periods.py` explains its duration, and `run_folding.py`
-chooses the rows of a screen.
+`run_trees.py` builds the tree, `run_periods.py` explains its duration, and `run_folding.py` chooses
+the rows of a screen.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Explains the duration of a run, or of any of its nodes (`run_nodes.py`).
 
-The *deciding path* of a node consists of the calls that its end has waited for: the child that
-ended last, the steps before that one, and so on within each. Making any other call faster would
-not have ended the node earlier.
+Only the calls that the end of the node has waited for decide its duration: the child that ended
+last, the steps before that one, and so on within each. Making any other call faster would not have
+ended the node earlier.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The filter of a listing of runs, and what runs wait for.
 
-The *status* of a run is the first of its places; its *waits* are all of them. So a run that is
-`running` may also wait for an approval.
+A run has one status, but may wait for several things. For example, a run that is `running` may also
+wait for an approval.
 """
 
 from __future__ import annotations

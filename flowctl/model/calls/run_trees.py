@@ -1,7 +1,8 @@
-"""Builds the tree of a run from its records; `run_nodes.py` defines the terms.
+"""Builds the tree of a run from its records (`run_nodes.py`).
 
-Patterns that only connect steps, such as `pipeline` and `catch`, get no node unless they are parts.
-The outermost pattern of a returned composition has no record (`returned_patterns.py`).
+Patterns that only connect steps, such as `pipeline` and `catch`, get no node unless they are
+children of a list. The outermost pattern of a returned composition has no record
+(`returned_patterns.py`).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The state of a run: one status, the numbers of its calls, and why it waits.
 
-A call is *open* from its send to its end, whether or not it has a record. A run has ended when it
-has no open call, and no gather or join awaits the retry of a failed one.
+A call is open from its send to its end, whether or not it has a record. A run has ended when it has
+no open call, and no gather or join awaits the retry of a failed one.
 """
 
 from __future__ import annotations

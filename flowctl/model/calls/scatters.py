@@ -1,7 +1,6 @@
 """Issues the tickets of generators and forks, for the messages of a successful call. Pure.
 
-`tickets.py` defines ticket, fork, absence and surplus. A generator *scatters*: each of its values
-gets a position, and a ticket for each of its gathers.
+Each value of a generator gets a position, and a ticket for each gather of the generator.
 
 For a join behind a generator, each position is usually a separate fork. The whole call is the fork
 if a gather of the generator is on the way to the join (`Collector.forked`), or if the generator

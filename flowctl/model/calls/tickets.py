@@ -1,18 +1,16 @@
 """Tickets: how gathers and joins learn that nothing more can reach them. Pure.
 
-- A *collector* is a gather, or a join that combines the values of one *fork*. A fork is a call
-  whose messages lead to different arguments of that join.
-- A *ticket* (`messages.Gather`) is a message's share of what one collector waits for. A generator
-  issues one for each of its values and gathers, and a fork one for its join. Each message carries
-  the tickets of the collectors that it can reach.
-- A *branch* is a part of a ticket: a call divides each ticket among its messages that lead to the
-  collector. A collector is complete when it has all parts of its tickets.
-- An *absence* is a message without a value. If no message of a call leads to a collector, the call
-  sends an absence with the ticket straight to that collector.
+Each message carries a ticket (`messages.Gather`) for each collector that it can reach. A collector
+is complete when all parts of its tickets have arrived.
+
+- A generator issues a ticket for each of its values and gathers, and a fork one for its join.
+- A call divides each ticket among its messages that lead to the collector (`Gather.branches`).
+- If no message of a call leads to a collector, the call sends the ticket straight to that
+  collector, in an absence.
 - A ticket is *late* if its collector does not wait for it, as in the retry of a call whose value
   the gather has omitted.
-- A ticket is *surplus* if a call has another one for the same collector, because it has joined
-  values that each had one. The call continues one, and returns the others in absences.
+- A call that has joined values may have several tickets for one collector. The call continues one
+  ticket, and returns the surplus tickets in absences.
 
 For example, `split` yields two items to `price`, and `bill` gathers the prices. The items have the
 tickets 0 and 1 of 2. `price` passes ticket 0 on with its result. If it sends nothing to `bill` for

@@ -1,6 +1,5 @@
 """What the calls of a rollout have shown so far; `planning/verdict.py` judges it.
 
-In a rollout, a new version of a processor runs beside the old one; these are its two *sides*.
 `planning/comparisons.py` collects the evidence, and explains odds, stakes and measures. `Evidence`
 is stored as JSON in the row of the rollout.
 """

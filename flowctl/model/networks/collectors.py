@@ -1,6 +1,6 @@
 """The gathers and joins that wait for all descendants of one call, and the ways to them.
 
-They count the descendants by tickets; `model/calls/tickets.py` explains how, and defines the terms.
+They count the descendants by tickets (`model/calls/tickets.py`).
 """
 
 from __future__ import annotations

@@ -3,8 +3,7 @@
 A `...Spec` contains what recipes declare. The record, named without `Spec`, adds identity,
 requested and observed status, and a receipt. Durations are in seconds, sizes in bytes.
 
-A processor can *stand for* another network. Its work is then done by *copies* of that network's
-processors; see `embedding.py`.
+A processor can stand for another network (`embedding.py`).
 """
 
 from __future__ import annotations

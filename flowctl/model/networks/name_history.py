@@ -7,11 +7,11 @@ Names are those of queues. One that ends with a dot stands for all that begin wi
 network, `shop.price.` for a processor.
 
 For example, `shop.price.` is renamed to `shop.cost.`. `shop.price.total` then means
-`shop.cost.total`, until a new processor *takes* the name `price`. From then on it means the new
-one, except in earlier records.
+`shop.cost.total`, until a new processor takes the name `price`. From then on it means the new one,
+except in earlier records.
 
-*Keys* are idempotency keys. The ID of a call with a key is derived from the *scope* of its socket,
-which a renaming must not change: the same key would run again.
+The ID of a call with an idempotency key is derived from the `key_scope` of its socket. A renaming
+must not change that text, or the same key would run again.
 """
 
 from __future__ import annotations

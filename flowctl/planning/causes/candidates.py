@@ -1,10 +1,10 @@
 """The conditions that may distinguish calls: by fields of the input, version, host and time.
 
-A *candidate* is a condition such as `country = "DE"` or `amount >= 1000`, with the calls that meet
+A `Candidate` is a condition such as `country = "DE"` or `amount >= 1000`, with the calls that meet
 it. Calls are numbered, and a set of them is an integer with a bit for each: `0b101` is the calls 0
 and 2. The parameters `failed` and `among` are such sets.
 
-The conditions about one thing, such as the values of a field, are a *family*. Its `size` counts all
+The conditions about one thing, such as the values of a field, are a `Family`. Its `size` counts all
 that could have been chosen, whichever calls failed: the more there are, the likelier one of them
 fits by chance.
 """

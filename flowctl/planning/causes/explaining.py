@@ -2,7 +2,7 @@
 
 Repeats of one failure would look like a pattern, so replays and inputs that were sent again count
 once. A set of calls is an integer with a bit for each (see `candidates.py`); the failed calls,
-`bad`, have the lowest bits. A *family* is the conditions about one thing, such as a field.
+`bad`, have the lowest bits.
 """
 
 from __future__ import annotations

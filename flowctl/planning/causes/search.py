@@ -6,9 +6,9 @@ fewer choices wins: a version before a time. A combination pays for all its cond
 must be significant among the calls that the others select. The calls of a cause are removed before
 the next is searched, so correlated conditions make one cause.
 
-`candidates.py` defines candidate and family; a set of calls is an integer with a bit for each call.
-The *surprise* of a set is -log p of its failures, and the *cost* of a family is the logarithm of
-its correction. A condition is significant if its surprise less its cost reaches `_NEEDED`.
+A set of calls is an integer with a bit for each call. The *surprise* of a set is -log p of its
+failures, and a family costs the logarithm of its correction. A condition is significant if its
+surprise less that cost reaches `_NEEDED`.
 """
 
 from __future__ import annotations

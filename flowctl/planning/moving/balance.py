@@ -1,6 +1,6 @@
 """Chooses the moves that even out the load of agents.
 
-The *share* of an agent is the part of its slots that executors use. An executor moves if the
+Agents are compared by the share of their slots that executors use. An executor moves if the
 strategy `balanced` would place it on a strictly emptier agent after it was removed. With equal
 slots, 5 and 3 executors become 4 and 4, but 4 and 3 stay. Between equally full agents, the shares
 of the movable executors decide in the same way.
@@ -8,8 +8,7 @@ of the movable executors decide in the same way.
 Each move reduces the sum of `executors * (executors - 1) / slots` over all agents, or else that of
 the movable ones, so moves come to an end.
 
-`movable.py` decides which executors are *movable*, and `targets.py` which agents are *open* and
-*trusted*.
+`movable.py` decides which executors may move, and `targets.py` which agents may receive them.
 """
 
 from __future__ import annotations

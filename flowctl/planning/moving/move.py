@@ -4,7 +4,7 @@ In between, the processor has a surplus. Only the leader knows why, so if it die
 removes the surplus as after any scale-in.
 
 A processor that runs one call at a time must not run two during a move. Its new deployment is a
-*standby*: it is paused until the old one has ended.
+standby, which is paused until the old one has ended.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
-"""Adds the steps of moves to the usual plan. It remembers them for one term, and reads no clock.
+"""Adds the steps of moves to the plan of `placement.py`; remembers them for one term. No clock.
 
-The *usual plan* is that of `placement.py`, and a *term* is the time for which one scheduler leads.
-A move first adds executors on its target (`move.py`). The usual planner would remove this
-*surplus*, so it gets a snapshot in which the desired concurrency is raised by as much. Drained
-agents are emptied first (`evacuation.py`), and then the load is evened out (`balance.py`).
+A move first adds executors on its target (`move.py`). `placement.py` would remove these executors,
+so it gets a snapshot in which the desired concurrency is raised by as much. Drained agents are
+emptied first (`evacuation.py`), and then the load is evened out (`balance.py`).
 """
 
 from __future__ import annotations

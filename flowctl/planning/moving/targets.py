@@ -1,8 +1,8 @@
 """Which agents may receive executors, by how they and earlier moves to them have behaved.
 
-An agent is *open* if it accepts work and can do it. Balancing uses only *trusted* agents, which
-have been open for `delay` seconds. An agent *departs* if it is lost, stops or is cut off
-(`planning/cut_off.py`). Each departure after the first triples its wait, up to `STABLE_AFTER`, so
+An agent is open for executors if it accepts work and can do it. Balancing trusts only agents that
+have been open for `delay` seconds. An agent departs when it is lost, stops or is cut off
+(`planning/cut_off.py`). Each departure after the first triples the wait, up to `STABLE_AFTER`, so
 that executors do not follow a host that comes and goes.
 """
 

@@ -2,7 +2,7 @@
 
 The error names only a table. So the refused statement is compared with the rights that
 `db/catalogue.py` declares for it. A right such as `operate everywhere` is that of an account which
-is not limited to networks. *Payloads* are the inputs, results and output of calls.
+is not limited to networks.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 Records keep the names that their network and socket had when they were written. If `shop` was
 renamed to `store`, an account of `store` must read the earlier calls of `shop`, but not those of a
-later network that is called `shop` again. So a name counts only within a *period*, from `since` to
+later network that is called `shop` again. So a name counts only within a period, from `since` to
 `until`, in microseconds.
 
 The periods come from the table `name_change`. A row renames `old` to `new`; with an empty `new`, it

@@ -5,9 +5,9 @@ not restricted. A table that declares no condition gets the default: an account 
 networks finds only their rows. `if_limited(X)` is the text `NETWORKS IS NULL OR X`, which is true
 for all other accounts, and each default has this form.
 
-A *caller* is a limited account that may only call some sockets; `SOCKETS` is NULL for all others.
-Its privileges are added to `Rights.writes` under the right `caller`. That also holds for SELECT,
-as a caller lacks the right that `Rights.reads` names. Its condition narrows that of the networks:
+`SOCKETS` is NULL unless the account is a caller, which may only call these sockets. The privileges
+of a caller are added to `Rights.writes` under the right `caller`. That also holds for SELECT, as a
+caller lacks the right that `Rights.reads` names. Its condition narrows that of the networks:
 
     NETWORKS IS NULL OR (row is in the networks) AND (SOCKETS IS NULL OR row is the caller's)
 """

@@ -11,9 +11,9 @@ each line that ends with a backslash to the next. The database stores a hash of 
 version, so any change, even of white space, makes the next migration install everything again.
 
 For a role without an account, `flowctl_may` is always true. `flowctl_networks` has patterns for
-LIKE, and is NULL unless the account is limited to networks. `flowctl_sockets` is NULL unless it is
-a *caller*, which may only call these sockets.
-`flowctl_grant` gives an account the privileges that `db/catalogue.py` declares.
+LIKE, and is NULL unless the account is limited to networks. `flowctl_sockets` is NULL unless the
+account may only call these sockets. `flowctl_grant` gives an account the privileges that
+`db/catalogue.py` declares.
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@ They compare a row with what it was, with locks, and with the objects that it de
 condition that daemons and the owner fail without a query, so they cost nothing where calls are
 recorded.
 
-A *person* is any account except those of agents and schedulers. The `flowctl_check_` functions
-enforce these rules, from several of which administrators are exempt:
+The `flowctl_check_` functions enforce these rules for all accounts except those of agents and
+schedulers, and exempt administrators from several:
 
 - `locks`: a person changes nothing that another has locked (`flowctl lock`).
 - `links`, `embedded`: nothing is deleted or renamed that another network uses.
@@ -13,7 +13,7 @@ enforce these rules, from several of which administrators are exempt:
   withdrawal of a canary.
 - `call`: a person only cancels and retries calls.
 - `deleted_event`: an event is deleted only with its call or its network.
-- `entry`: an entry in the history claims only changes that its author may make.
+- `entry`: an entry in the history lists only changes that its author may make.
 
 The `flowctl_follow_` functions write new names into the limits of accounts and tokens. A row
 `paused/ID` in `counter` is the pause of a socket. The text is a template of `account_sql.py`.

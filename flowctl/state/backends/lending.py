@@ -3,9 +3,9 @@
 The lender executes their statements and returns the rows. To a borrower, the end of its lender is a
 lost connection like any other; the transaction of a borrower that ends is rolled back.
 
-Each connection has a *number*, under which its lender listens (`worker_channel.py`). A borrower
-sends `_BEGIN`, its statements and `_END`. An answer that is a list is an error with its
-classification; rows come in a tuple. `shared_postgres.py` decides who lends and who borrows.
+Each connection has a number, under which its lender listens (`worker_channel.py`). A borrower sends
+`_BEGIN`, its statements and `_END`. An answer that is a list is an error with its classification;
+rows come in a tuple. `shared_postgres.py` decides who lends and who borrows.
 """
 
 from __future__ import annotations

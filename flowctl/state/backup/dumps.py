@@ -2,7 +2,7 @@
 
 A dump of an older schema is loaded into tables of that schema, which are then migrated.
 
-A *backup* is a dump with the messages of all queues, as rows of the outbox (`dump_format.py`).
+A backup is a dump with the messages of all queues, as rows of the outbox (`dump_format.py`).
 `requests/sent_messages.py` keeps those that are sent while it is made, in the table `SENT`.
 """
 

@@ -2,8 +2,8 @@
 
 Everything here runs in the transaction that loads the backup.
 
-A row of `call_owner` with an empty `queue` is only the lease of a worker. With a queue it is a
-*claim*, which holds the message of a long call (`calls/call_owners.py`).
+A row of `call_owner` with an empty `queue` is only the lease of a worker. With a queue the row is a
+claim (`calls/call_owners.py`).
 """
 
 from __future__ import annotations

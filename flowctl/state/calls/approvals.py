@@ -5,8 +5,7 @@ first one win. The scheduler then releases the message, and the worker that rece
 decision here: headers of a message prove nothing, since every sender can set them. Nor does its
 body, since a repeat of a key has the same ID: the record of a waiting call has the whole value.
 
-A *held call* is a message that waits in the table `held_call` (`held_calls.py`). So a call passes
-`arrive` twice: first it is held, and after its release it returns with its decision.
+A call passes `arrive` twice: first it is held, and after its release it returns with its decision.
 """
 
 from __future__ import annotations

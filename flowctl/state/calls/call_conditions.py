@@ -1,8 +1,8 @@
 """SQL conditions for the calls of a `CallFilter`.
 
-A call *fails with a step* if its failure only repeats that of a step of its composition. Listings
-of failures omit such repetitions, and caught and expected failures, unless the filter has
-`all_records` or a `call_id`.
+Listings of failures omit the calls that only repeat the failure of a step of their composition
+(`Call.fails_with_step`), and caught and expected failures, unless the filter has `all_records` or a
+`call_id`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Deletes recorded calls with everything that refers to them, in short transactions.
 
-Retention goes through the old calls in *periods* that one transaction can delete. So the work of a
-transaction depends neither on the size of the table nor on the number of calls that are kept.
+Retention goes through the old calls in periods, each of which one transaction can delete. So the
+work of a transaction depends neither on the size of the table nor on the number of calls that are
+kept.
 """
 
 from __future__ import annotations

@@ -2,9 +2,8 @@
 
 A call gets an owner if its message may be in the broker more than once (a keyed message may be
 repeated, and one whose consumer lost its connection is redelivered), or if it runs for long. After
-minutes the owner *claims* the call: it stores the message here and acknowledges it. A claim ends
-with the outcome of its call, or when the scheduler sends the message again because the lease has
-ended.
+minutes the owner claims the call: it stores the message here and acknowledges it. A claim ends with
+the outcome of its call, or when the scheduler sends the message again because the lease has ended.
 
 An empty `queue` means that a row is only a lease. An empty `worker` means that its owner has given
 the claim up, so that the scheduler sends the message again.

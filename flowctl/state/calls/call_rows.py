@@ -1,8 +1,9 @@
 """Calls as rows of their table, and the rules by which a row replaces an earlier one.
 
-The rules are `ON CONFLICT` clauses, in which `call` is the stored row and `excluded` the new one. A
-call is *open* until it has an outcome. One that is *unrun* ended without a worker, as by a purge;
-it counts as open, since its message may return. The column `at` orders listings and retention.
+The rules are `ON CONFLICT` clauses, in which `call` is the stored row and `excluded` the new one.
+An outcome replaces the row of a call that has none. It also replaces the row of a call that ended
+without a worker (`IS_UNRUN`), as by a purge, since that message may return. The column `at` orders
+listings and retention.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 If an index narrows the search to `MOST_READ` rows, all of them are candidates. Otherwise rows are
 probed by random numbers: the calls are then so frequent that some of the probes find one.
 
-The *number* of a call is the column `seq` of its row.
+Calls are numbered by the column `seq`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Queries for calls, results and runs, and their deletion.
 
-Listings, counts and the calls of runs have no *relays* (`previous_release.py`). Only the queries by
-whole IDs return records as they are stored. A queued call may have no record, so only `runs.py` can
-tell whether a run has ended.
+Listings, counts and the calls of runs omit the records that only brought an outcome back to a task
+(`Call.is_relay`). Only the queries by whole IDs return records as they are stored. A queued call
+may have no record, so only `runs.py` can tell whether a run has ended.
 """
 
 from __future__ import annotations

@@ -3,7 +3,8 @@
 Queued calls may not be recorded yet, so only IDs are stored. Workers end matching calls that run,
 and drop matching deliveries. They confirm that in `worker_reports.py`.
 
-A cancellation is a *key* in the table `dropped`, and its *position* is the number of that row:
+A cancellation is a row of the table `dropped`. Workers read the rows in the order of their numbers
+(positions). The key of the row says what is cancelled:
 
 - `ID` cancels a run, which has the ID of its first call; but not the calls that clean up.
 - `steps/ID` and `part/PATH/ID` (`steps_of`) cancel the steps of a canvas or of a part of it, except

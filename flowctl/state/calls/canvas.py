@@ -1,14 +1,14 @@
 """Progress of canvases, computed in the transaction that records the outcomes of their steps.
 
 The canvas is locked meanwhile, so of two workers that finish the last two branches one sees that
-the canvas is complete. Each message belongs to a call of the commit, its *owner*, so a redelivery
-of that call sends it again.
+the canvas is complete. Each message belongs to a call of the commit (`owner`), so a redelivery of
+that call sends the message again.
 
 A failed step does not end its part at once (`canvas_parts.py`). The end of a canvas may be the
-outcome of a step in another one, so a commit goes on in *passes* until nothing follows.
+outcome of a step in another one, so a commit goes on in passes until nothing follows.
 
-A task that returns a call of itself as its last step is a *loop*. The canvas of each round replaces
-that of the round before, as a step of the first one.
+A task that returns a call of itself as its last step forms a loop. The canvas of each round
+replaces the canvas of the round before, as a step of the first round.
 """
 
 from __future__ import annotations

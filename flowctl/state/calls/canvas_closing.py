@@ -1,12 +1,11 @@
 """Closes parts of canvases, after a cancellation, a deadline or a failure that gets no retry.
 
-No further step starts in a closed part, at any depth, and workers drop those that were sent. The
-part does not end yet: each of these steps still has an outcome, and the commit of the last one ends
-the part (`canvas_ends.py`). So nothing that follows the part overlaps with one of its steps.
+For example, a step of a `parallel` fails finally, so the other branches are closed. No further step
+starts in a closed part, at any depth, and workers drop those that were sent. The part does not end
+yet: each of these steps still has an outcome, and the commit of the last one ends the part
+(`canvas_ends.py`). So nothing that follows the part overlaps with one of its steps.
 
 Only the handlers of the guards that have started still run there, with all that they return.
-
-`canvas_rows.py` defines part, strand and nest.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """The stored failures of canvases: where they are, and their removal when a step is retried.
 
-A *breakage* is a position at which a canvas has failed, with the call that caused it. A *report* is
-a call that has received the failure of a canvas as a message, at its `exit`.
+A row of `canvas_failure` has the position at which a canvas has failed, and the call that caused
+it. The `exit` of the canvas receives the failure as a message; `reports_of` finds the calls of
+these messages.
 """
 
 from __future__ import annotations

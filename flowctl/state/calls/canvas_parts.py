@@ -1,4 +1,4 @@
-"""Ends the parts of a canvas in which all strands have failed; `canvas_rows.py` defines both."""
+"""Ends the parts of a canvas in which all open branches have failed."""
 
 from __future__ import annotations
 

@@ -1,11 +1,11 @@
 """Reads and locks the stored state of canvases, within one transaction.
 
-Canvases that are steps of each other form a *nest*. Its outermost canvas is locked first, so
-transactions can go up or down a nest without a deadlock.
+A step may return a further canvas. The outermost canvas (`Canvas.nest`) is locked first, so
+transactions can go up or down nested canvases without a deadlock.
 
-A *part* is a whole canvas, with the path `()`, or a branch whose failure is omitted, kept or
-caught. Its *strands* are the positions in it that wait for a step: one at first, and one more for
-each further branch of a list that has started. A strand whose step has failed has a row in
+A failure ends a *part* of a canvas: the innermost branch whose failure is omitted, kept or caught,
+or else the whole canvas, with the path `()`. A part has one open branch at first, and one more for
+each further branch of a list that has started. A branch whose step has failed has a row in
 `canvas_failure`.
 """
 

@@ -3,10 +3,9 @@
 `write_commit` is the only code that decides what a commit writes. On Postgres it first runs against
 `DeferredWrites`, and again in a transaction if it needs more than one statement can do.
 
-An outcome (`Finished`) *wins* if it is the one on record, also after a repeated commit; it is *new*
-only in the commit that wrote it. An *untracked* call gets no new record, but its messages are
-stored. `pointer` and `launch` concern canvases, `place` a limit (`places.py`), and `entries`
-Celery.
+A worker repeats a commit whose answer was lost. So `won` has the outcomes that are on record, also
+by an earlier try, and `new` has those that this try wrote. A call that `track` omits gets no new
+record, but its messages are stored.
 
 The parameter `sent` has earlier messages that the broker has confirmed, which leave the outbox.
 `Finished.sent` is something else: the calls that a function has sent (`sent_calls.py`).

@@ -1,7 +1,7 @@
 """Ends the wait of debounced calls: the last of a partition continues, and supersedes the rest.
 
 With a wait of 5 s, calls that arrive at 0, 2 and 4 s are due at 5, 7 and 9 s. At 5 s the first is
-postponed to 9 s. Then the third, the *winner*, goes on to its limit or to an executor. The other
+postponed to 9 s. Then the third call wins, and goes on to its limit or to an executor. The other
 two get its ID as their `successor`, and are replaced by records with the status `superseded`.
 
 Each call is a row with its own due time, so storing one reads nothing, and cancelling the last lets

@@ -5,9 +5,8 @@ values at each arrival would be quadratic, so rows of `gathering` count the comp
 divided ticket. A late value may count too, so the values themselves decide whether the gather is
 complete.
 
-`model/calls/tickets.py` defines ticket, fork, branch, absence and late, and `join_values.py`
-defines `fresh`, `fired` and `spent`. The *path* of a value has a branch `(index, total, mark)` for
-its ticket and for each division of it.
+Each value has a path, with an `(index, total, mark)` for its ticket and for each division of the
+ticket (`model/calls/tickets.py`).
 
 For example, a generator yields two items, and the call of the second sends two messages towards the
 gather. The three values have the paths 0, 1.0 and 1.1. The row `KEY/1` counts the last two; when it

@@ -5,10 +5,9 @@ next call of its partition has got the place. Such rows are not held calls, and 
 them; nor are the places of compositions (`kept_places.py`). Every writer locks the held calls of
 the network first.
 
-`partitions.py` shows the stages of a row, which are its `reason`, and `places.py` defines
-partition, place, turn and *passed over*. A *taken* call is one with a `RUNNING` row. A `due_at` of
-0 makes the next `Partitions.take` handle the row, and `next_start` is the time at which the rate of
-its partition allows another start.
+`partitions.py` shows the stages of a row, which are its `reason`. A `due_at` of 0 makes the next
+`Partitions.take` handle the row, and `next_start` is the time at which the rate of its partition
+allows another start.
 """
 
 from __future__ import annotations

@@ -6,10 +6,8 @@ lead from one run to the other.
 
 For example, an order waits for its payment, which is sent later and so begins another run. The
 order came over a plug, so its run continues. The call of the payment completes the join, but does
-not run. Both values are stored as the input of a *continuation*, a new child of the order's call.
+not run. Both values are stored as the input of a new child of the order's call, the continuation.
 When its message arrives, `Joins.arrive` finds that input by its ID, as for a repeated delivery.
-
-`join_values.py` defines `fresh`, `fired` and `spent`.
 """
 
 from __future__ import annotations

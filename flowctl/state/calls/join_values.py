@@ -1,8 +1,8 @@
 """Storage of join values, and the records of their calls.
 
 Each value arrives as a call, and waits in the table `slot`. The call whose value completes a join
-*fires*: it runs the function, and its input is kept in the table `firing`. A batch of arrivals is
-described by three collections of call IDs:
+runs the function, and its input is kept in the table `firing`. A batch of arrivals is described by
+three collections of call IDs:
 
 - `fresh` has the arrivals that are not repeated deliveries.
 - `fired` has the input of each of these calls; it is empty for a call that does not run.

@@ -8,13 +8,10 @@ gets the same input.
 Values are processed in batches. Those that meet in one batch never become rows. Waiting values are
 read for all joins of the batch in a few statements, and no more of an argument than it can use.
 
-The *key* of a join is what its values have in common: nothing (empty), their run, the digest of a
+`Slot.key` is what the values of a join have in common: nothing (empty), their run, the digest of a
 field (after `FIELD_KEY`), or the call that forked or yielded them. Values of the last kind have the
 mode `gather`, and `gathers.py` counts them in the table `gathering`: under the key for a gather,
 and under the key and `/` for the join of a fork.
-
-`join_values.py` defines `fresh`, `fired` and `spent`; `model/calls/tickets.py` defines fork,
-ticket, absence and surplus.
 """
 
 from __future__ import annotations

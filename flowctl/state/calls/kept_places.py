@@ -7,8 +7,8 @@ the place to a waiting call. That needs no lock of the held calls, which commits
 
 A failed composition keeps its place while a retry can continue it.
 
-A step that needs the place of a composition around it would wait for ever. So it is held in an
-*inner partition* of that composition, which has one place.
+A step that needs the place of a composition around it would wait for ever. So the step is held in a
+separate, inner partition of that composition, which has one place.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Finds the few records that stand for a long run, without reading its finished calls.
 
-A run is *long* if `finished_count` has more than `LONG` calls for it. Its *landmarks* are its first
-call, and the call that each process has counted last. Runs in which 0.6.0 may have taken part are
-never long, because their counts are incomplete.
+If `finished_count` has more than `LONG` calls for a run, only `LongRun.landmarks` are read: the
+first call, and the call that each process has counted last. Runs in which 0.6.0 may have taken part
+are never long, because their counts are incomplete.
 """
 
 from __future__ import annotations

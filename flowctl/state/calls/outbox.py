@@ -1,10 +1,10 @@
 """The outbox: messages that were committed and are not yet confirmed by the broker.
 
 A message is written in the transaction that causes it, then published, and then deleted (`forget`).
-The scheduler publishes what a crashed process has left, as a *repeat*, whose receiver checks for
-duplicates.
+The scheduler publishes what a crashed process has left, with the flag `again`, so that the receiver
+checks for duplicates.
 
-The *owner* of a message is the call that sends it, or the socket of a schedule; a message that only
+The `owner` of a message is the call that sends it, or the socket of a schedule; a message that only
 returns to a queue is its own owner. Its `publisher` is the worker process that is to publish it, or
 empty. A *claim* holds the message of a long call (`call_owners.py`).
 """

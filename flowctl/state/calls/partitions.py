@@ -5,15 +5,15 @@
                    │         └─────────┤ returned by its worker, or the lease has ended
                    └────── retry ◄─────┘ only with a concurrency of 1
 
-The words in the picture are the values of the column `reason`; `places.py` defines *place*, *turn*
-and *rank*. A worker stores every call of such a socket with `hold`, and gets those whose turn has
-come with `take`. They run under its *lease*, and return to `fair` if the worker dies. If the rate
-of its partition does not allow another start yet, such a call waits as a `retry`.
+The words in the picture are the values of the column `reason`. A worker stores every call of such a
+socket with `hold`, and gets those whose turn has come with `take`. They run under the lease of that
+worker, and return to `fair` if the worker dies. If the rate of its partition does not allow another
+start yet, such a call waits as a `retry`.
 
-- A call has its place in its partition from `fair` to `ended`; the commit of its outcome ends it.
-  A composition that it returns may keep the place (`kept_places.py`).
+- A call has its place in its partition from `fair` to `ended`; the commit of its outcome ends it. A
+  composition that it returns may keep the place (`kept_places.py`).
 - Whatever may let a partition continue sets `due_at` of one of its rows. The next `take` of any
-  worker handles the rows that are *due*, so no partition depends on the memory of a worker.
+  worker handles the rows that are due, so no partition depends on the memory of a worker.
 
 Times in SQL are microseconds, and `seq` is the number of a row.
 """

@@ -1,13 +1,12 @@
 """Gives places and turns to the held calls of partitions; `partitions.py` calls these steps.
 
-- A *partition* is the calls with the same value of a field, such as those of one customer.
-- A *place* is the permission of its limit for one call to start. With `concurrency: 2`, two calls
-  of a customer have places, and a third waits with the reason `limit`.
-- A *turn* orders the calls that have places and wait for an executor (reason `fair`), so that
-  partitions alternate: three calls of A and then one of B start as A, B, A, A.
-- The *rank* of a call is the column `priority`; the lowest rank starts first.
+- With `concurrency: 2`, two calls of a customer have places, and a third waits with the reason
+  `limit`.
+- Calls with places wait for an executor (reason `fair`) in the order of their turns: three calls of
+  A and then one of B start as A, B, A, A.
+- The column `priority` has the result of `rank_of`; the lowest rank starts first.
 - The calls of a paused socket or processor have no places in a limit that it shares. They are
-  *passed over*: the first of each partition is due at the time 0, so their worker continues the
+  passed over: the first of each partition is due at the time 0, so their worker continues the
   partition when it takes calls again.
 
 All functions need a transaction that has locked the held calls. Times are microseconds, and `seq`

@@ -1,14 +1,16 @@
-"""What the open work and the records of 0.6.0 need; none of its daemons runs any more.
+"""What the open work and the records of 0.6.0 need; no daemon of 0.6.0 runs any more.
 
-Its steps have no `Call.canvas`, and its compositions return through the queue of their task. Such a
-message leaves a *relay* (`Call.is_relay`), as does that of a task that was removed meanwhile.
-Readers get the records in their present form: without relays, and with the positions of steps.
+The steps of 0.6.0 have no `Call.canvas`. Its compositions send their outcome back through the queue
+of their task, which leaves an extra record (`Call.is_relay`). A composition whose task was removed
+still does that. Readers get the records in their present form: without relays, and with the
+positions of steps.
 
-Its workers wrote no rows for their runs (`run_rows.py`). `previous_queue` has the queues that it
-has used, and until when it may have; a database that it never used has no such row. The runs that
-began until then are *previous runs*. Their finished calls are counted from the records, and an
-output with neither a record nor a row is *presumed* to be queued. It may also be lost, or its
-record deleted. So the scheduler notes when a queue is *drained*: all earlier messages have left it.
+The workers of 0.6.0 wrote no rows for their runs (`run_rows.py`). `previous_queue` has the queues
+that 0.6.0 has used, and until when (`served_until`); a database that 0.6.0 never used has no such
+row. For the runs that began until then, `PreviousRuns` counts the finished calls from the records,
+and presumes that an output with neither a record nor a row is queued. That output may also be lost,
+or its record deleted. So the scheduler notes in `drained_at` when all earlier messages have left a
+queue.
 """
 
 from __future__ import annotations

@@ -8,8 +8,7 @@ The fingerprint of the input of each call with a key is an entry in `task_entry`
 the call is only queued, and accounts with hidden payloads cannot read it.
 
 For example, the idempotency key `order-7` gives the ID A. Call A is cancelled while it is queued.
-The next send gets B, and the row is A -> B; after another cancellation it is A -> C. The *keys* in
-the table `dropped` are something else: `cancels.py` explains them and their positions.
+The next send gets B, and the row is A -> B; after another cancellation it is A -> C.
 """
 
 from __future__ import annotations

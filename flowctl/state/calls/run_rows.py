@@ -1,10 +1,10 @@
 """Writes the rows from which `runs.py` reads the state of a run, in the present transaction.
 
-A row of `queued_call` is a call that was sent, and has no record yet. It is *opened* in the
-transaction that causes the message, and *closed* in the one that ends the call or stores its value
-in a join. Opening and closing may be repeated. A row whose call has a record counts for nothing,
-and is deleted with that record at the latest. The message with which a client starts a run has no
-row, so a run of one call pays for neither table.
+A row of `queued_call` is a call that was sent, and has no record yet. `open_calls` adds the row in
+the transaction that causes the message, and `close_calls` deletes it in the transaction that ends
+the call or stores its value in a join. Opening and closing may be repeated. A row whose call has a
+record counts for nothing, and is deleted with that record at the latest. The message with which a
+client starts a run has no row, so a run of one call pays for neither table.
 
 `finished_count` counts the finished records of a run, except the one with the ID of the run. Each
 process has a separate row, so that workers do not wait for each other. The row names the call that

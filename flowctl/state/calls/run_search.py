@@ -1,7 +1,7 @@
 """Finds the runs that may have a status, without reading finished calls.
 
-These are *candidates*: each run that has the status is among them, and `runs.py` decides. The cost
-grows with the unfinished calls, held calls or timers, whichever the status needs.
+The result has each run with the status, and may have others; `runs.py` decides. The cost grows with
+the unfinished calls, held calls or timers, whichever the status needs.
 """
 
 from __future__ import annotations

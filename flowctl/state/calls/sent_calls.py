@@ -1,12 +1,13 @@
 """Records the calls that functions sent as queued, in the commit of their senders.
 
-So they count in their run at once, and a key that is on record is not sent a second time. A
-*separate* call starts a run. It has no parent, and is no output; only an event names its sender.
+So they count in their run at once, and a key that is on record is not sent a second time. A call
+that is sent as `separate` starts a run. It has no parent, and is no output; only an event names its
+sender.
 
-A *sender* is the outcome of the sending call. Its `sent` has the new records, and its `outgoing`
-their messages. A *repeat* is a send whose ID is taken, as by the same idempotency key. It is
-dropped, or gets a new ID if the sender `may_repeat`, as a Celery task does. These functions change
-the sender in place, so that only the remaining messages are stored and published.
+`sender` is the outcome of the sending call. Its `sent` has the new records, and its `outgoing`
+their messages. A send whose ID is taken, as by the same idempotency key, is dropped, or gets a new
+ID if the sender `may_repeat`, as a Celery task does. These functions change the sender in place, so
+that only the remaining messages are stored and published.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Finds *silent* failures, which get no dead letter, by their types."""
+"""Finds the failures that get no dead letter, by their types."""
 
 from __future__ import annotations
 

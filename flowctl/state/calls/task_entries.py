@@ -1,6 +1,6 @@
 """The entries of Celery's result backend; a chord is counted in the commit of each of its parts.
 
-An *entry* is the state of a task, a saved group, or a *member* of a chord, whose ID is `CHORD/...`
+A row has the state of a task, a saved group, or a member of a chord, whose ID is `CHORD/...`
 (`portable/celery/entries.py`). The row `CHORD` has the sum of the numbers of its members, each
 counted once. The size of a chord of three adds `SIZED + 3`, and each finished part adds -1. So the
 sum is `SIZED` only when the size and all parts have arrived, in any order.

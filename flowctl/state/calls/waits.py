@@ -3,9 +3,8 @@
 Totals read only indexes. Partitions are counted in the table, so of very many calls only a sample
 is read.
 
-A *held call* waits in the table `held_call` for a limit, its turn, a debounce or a decision
-(`held_calls.py`); it is *taken* while a worker runs it. Conditions such as `run_id <> call_id`
-repeat those of partial indexes, and `reason || ''` keeps the planner from using an index.
+Conditions such as `run_id <> call_id` repeat those of partial indexes, and `reason || ''` keeps the
+planner from using an index.
 """
 
 from __future__ import annotations

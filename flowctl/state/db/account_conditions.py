@@ -1,4 +1,4 @@
-"""The SQL conditions that the rights of many tables share; `accounts/` defines their functions.
+"""The SQL conditions that the rights of many tables share; their functions are in `accounts/`.
 
 A *limited* account has rights in some networks only. A *caller* is a limited account that may only
 call some sockets. A *person* is any account except those of agents and schedulers. Records keep the

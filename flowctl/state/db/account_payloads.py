@@ -1,7 +1,7 @@
 """Columns of which some accounts read only a part.
 
 Accounts with hidden payloads read failures and canvases without the inputs in them. Accounts that
-cannot send read waiting messages and large values without the *links* of approvals: URLs that end
+cannot send read waiting messages and large values without the links of approvals. These URLs end
 with a secret (`fca_...`), with which anyone can decide.
 
 They have no privilege for such a column, but for a function that returns it without that part. A

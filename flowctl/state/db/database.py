@@ -7,9 +7,9 @@ transaction.
 If the answer to a COMMIT is lost, its result is unknown. Then the server is asked for the state of
 the transaction before the unit is repeated, so that a compare-and-set never conflicts with itself.
 
-A *send* is an operation that must not wait for a server that is down (`is_patient` is false). The
-first one that meets an outage records it (`outage.py`). Until the server is back, later ones fail
-at once or after a short wait.
+Sending a call must not wait for a server that is down (`is_patient` is false). The first send that
+meets an outage records it (`outage.py`). Until the server is back, later sends fail at once or
+after a short wait.
 """
 
 from __future__ import annotations

@@ -2,9 +2,8 @@
 
 Each function runs in the present unit of work.
 
-The *revision* counts the changes of the desired state, and daemons read that state again when it
-grows. A *receipt* is an ID that is new after each change of a row by a user, so that a writer
-notices another's change. A *term* is the number of one scheduler's time as the leader.
+Each change of a row by a user gives the column `receipt` a new ID, so that a writer notices the
+change of another.
 """
 
 from __future__ import annotations

@@ -3,8 +3,7 @@
 An assignment has a deployment with its processor, sockets, plugs and secrets; `Assignment` explains
 each field. They are read once for each network, and then divided among its deployments.
 
-During a rollout a processor has two *sides*: the *stable* one with the previous code, and the
-*canary* with the new code. The stored `spec` is that of the canary (`networks/rollouts.py`).
+During a rollout, the stored `spec` of a processor is that of the canary (`networks/rollouts.py`).
 """
 
 from __future__ import annotations

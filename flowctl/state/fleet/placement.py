@@ -4,8 +4,8 @@ The planner used a snapshot that may be outdated. Here the revision counter is l
 slots, memory and GPUs are exact and no agent is overcommitted, however many planners there are.
 Rows are read and written in bulk: ten thousand steps take about a second.
 
-A step creates, resizes, resumes or retires a deployment. A *retired* one is to be removed, and
-keeps its slots until its agent has ended it; on a dead agent they are free at once. A *standby* is
+A step creates, resizes, resumes or retires a deployment. A retired deployment is to be removed, and
+keeps its slots until its agent has ended it; on a dead agent they are free at once. A standby is
 created paused, and resumed when its predecessor has ended. `sharing` is the `calls_per_executor` of
 processors.
 """

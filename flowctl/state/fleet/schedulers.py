@@ -1,7 +1,7 @@
 """The scheduler processes: the leader, the standbys, and ended ones without a successor.
 
-A *holder* identifies one process, and a name may have several over time. The leader is the holder
-of the lease (`scheduling.py`); all other running schedulers are standbys.
+`holder` identifies one process, and a name may have several holders over time. The leader is the
+holder of the lease (`scheduling.py`); all other running schedulers are standbys.
 """
 
 from __future__ import annotations

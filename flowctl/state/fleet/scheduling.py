@@ -1,10 +1,9 @@
 """The leader's lease, fired schedules and samples of metrics.
 
-The *term* grows with each new holder of the lease. Writes of a leader carry its term, so that a
-former leader cannot write.
+The term grows with each new holder of the lease.
 
-A *fire* is a row for one due time of a schedule. With a `call_id`, its call was sent. Without one,
-it waits if `waiting_since` is set, and was skipped otherwise.
+The table `fire` has a row for each due time of a schedule. With a `call_id`, the call was sent.
+Without one, the call waits if `waiting_since` is set, and was skipped otherwise.
 """
 
 from __future__ import annotations

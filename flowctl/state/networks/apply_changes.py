@@ -1,8 +1,8 @@
 """Applies the difference between two recipes, change by change, in one transaction.
 
-A processor can stand for another network. It is then the *user* of *copies* of the processors of
-that network, which `spec.original` marks (`embedded_networks.py`). A higher `generation` makes
-agents replace the executors of a processor. A *pinned* deployment is one that the recipe declares.
+`spec.original` marks the copies of processors of other networks (`embedded_networks.py`). A higher
+`generation` makes agents replace the executors of a processor. The deployments that the recipe
+declares are `pinned`.
 """
 
 from __future__ import annotations

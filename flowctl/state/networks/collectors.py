@@ -1,7 +1,7 @@
-"""Reads the *collectors* of a network: the gathers and joins that wait for a call's descendants.
+"""Reads the collectors of a network: the gathers and joins that wait for a call's descendants.
 
-`model/calls/tickets.py` explains them. A processor with a canvas counts as a way from its socket
-`START` to its socket `COMPLETE`, although no plug connects them.
+A processor with a canvas counts as a way from its socket `START` to its socket `COMPLETE`, although
+no plug connects them.
 """
 
 from __future__ import annotations

@@ -4,9 +4,8 @@ A transaction that changes a network also updates its copies, so both always hav
 processors and plugs.
 
 For example, the processor `vat` of `shop` stands for the network `tax` (`spec.network`). Then
-`shop` is a *user* of `tax`, and has a *copy* `vat-rate` of its processor `rate` (`spec.original`).
-Daemons run copies like any processor. The *declared* network is the one without them, as in its
-recipe.
+`shop` uses `tax`, and has a copy `vat-rate` of the processor `rate` of `tax` (`spec.original`). The
+declared network has no copies, as in its recipe.
 """
 
 from __future__ import annotations

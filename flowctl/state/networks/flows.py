@@ -1,8 +1,9 @@
 """The desired state: networks of processors, sockets and plugs, and requests of users.
 
-Changes increase a *revision*: that of the cluster wakes the daemons, and that of the network makes
-an older plan fail (`expect`). A `receipt` does the same for one processor; None skips these checks.
-*Copies* are the processors of a network that is used as a processor (`embedded_networks.py`).
+Changes increase two revisions. The revision of the cluster wakes the daemons, and the revision of
+the network makes an older plan fail (`expect`). A `receipt` does the same for one processor; None
+skips these checks. *Copies* are the processors of a network that is used as a processor
+(`embedded_networks.py`).
 """
 
 from __future__ import annotations

@@ -2,8 +2,8 @@
 
 An entry has the `differences` of the desired state, or the `shift` of messages between queues, and
 an undo reverts these. A `shift` of `"null"` is JSON for none. A change of a recipe also makes a
-*version* of its network; other entries have the version 0. The recipe of a version follows from the
-present one and the later entries. The *trash* consists of the queues that hold purged messages.
+version of its network; other entries have the version 0. The recipe of a version follows from the
+present one and the later entries.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Applies the changes of a network so that moved or restored sockets keep their identity.
 
-A socket *moves* if its task gets another processor. The changes show that as a removal and an
+A socket moves if its task gets another processor. The changes show that as a removal and an
 addition, but here its row is only renamed. So it keeps its ID, to which its pause, its webhook and
-the tickets of gathers refer, and its *key scope*, from which the IDs of its calls with keys derive.
-The table `socket_identity` keeps both after a removal, for an undo.
+the tickets of gathers refer, and its `key_scope`, so that no idempotency key runs again. The table
+`socket_identity` keeps both after a removal, for an undo.
 """
 
 from __future__ import annotations

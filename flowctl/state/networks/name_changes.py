@@ -1,13 +1,12 @@
 """The history of names, written in the transaction that changes a name.
 
-Its model is `model/networks/name_history.py`.
-It does not expire. Work that waits in the database gets the new name at once; messages at the
-broker and timers are moved afterwards (`services/networks/renamed_queues.py`).
+Its model is `model/networks/name_history.py`. It does not expire. Work that waits in the database
+gets the new name at once; messages at the broker and timers are moved afterwards
+(`services/networks/renamed_queues.py`).
 
 Names are those of queues. One that ends with a dot stands for all that begin with it: `shop.` for a
 network, `shop.price.` for a processor. A row renames `old` to `new`; with an empty `new`, another
-object has taken the name. A *span* is a name with its period. The *key scope* of an object is the
-text from which the IDs of its calls with keys derive, and lasts through renamings.
+object has taken the name.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The files of uploaded projects. Each network has its own blobs, so its rights apply to them.
 
-A *blob* is the content of a file or the listing of a folder, stored under its digest. A *snapshot*
-is one state of a project, and is named by the digest of its top folder.
+The content of each file and the listing of each folder is stored as a blob, under its digest. A
+snapshot of a project is named by the digest of its top folder.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The *traits* of each queue: the priorities that its senders have used, `expires`, and `hidden`.
+"""What is known of each queue: the priorities that its senders have used, `expires`, and `hidden`.
 
 A priority gets a separate queue only when it is used, and the scheduler searches only queues with
 `expires` for expired messages. So other queues cost nothing.

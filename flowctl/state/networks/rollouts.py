@@ -4,9 +4,8 @@ The `generation` of a processor is that of its stable side, whose executors run 
 beginning and through a withdrawal. A promotion increases it, and agents then replace the executors
 as after any change of code.
 
-A processor in a rollout runs two *sides*: the *canary* with the new code in `spec`, and the
-*stable* side with the previous code in `stable`. From `serving_at` on, the canary gets a share of
-the runs. A *promotion* keeps the canary, and a *withdrawal* the stable side.
+`spec` has the code of the canary, and `stable` the previous code. From `serving_at` on, the canary
+gets a share of the runs.
 """
 
 from __future__ import annotations

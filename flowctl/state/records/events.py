@@ -2,8 +2,8 @@
 
 A `Mark` is the position of a reader. On Postgres it has the ID of the writing transaction
 (`written_by`) and that of the event; on SQLite, which has one writer, the first is 0. Listings of
-all kinds omit the *packed* events: a `batch` reports the calls of one commit, and a `CHANGE`
-contains a whole alert.
+all kinds omit two kinds of events: a `batch`, which reports the calls of one commit, and a
+`CHANGE`, which contains a whole alert.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Retention times of records, shared by all processes, and counts of expired records.
 
 `expired_calls` and `event_may_expire` also decide what `Calls.expire` and `Events.expire` delete. A
-record stays while its message can return, or while open work needs it. The *trash* holds purged
-messages for an undo, and a *key* is an idempotency key, whose repeats are known by the record of
+record stays while its message can return, or while open work needs it. For example, an undo can
+return a purged message from the trash. The repeats of an idempotency key are known by the record of
 its call. An empty `who` marks a retention time of the scheduler.
 """
 

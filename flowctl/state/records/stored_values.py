@@ -1,6 +1,6 @@
 """Stored values: their rows, their content if the database stores it, and what refers to them.
 
-A large value is kept in a *store*, and messages have only a reference to it. Its row is written
+A large value is kept in a value store, and messages have only a reference to it. Its row is written
 first (`begin`), and `is_complete` after its content. `unused_since` is null while it is in use,
 else the time since which searches have found no reference (`services/values/collection.py`).
 `EPOCH` there means that it was given up: its content is to be deleted, and no reference revives it.

@@ -3,8 +3,7 @@
 The name of a copy contains those of the processor that stands for its network and of its original,
 as in `vat-rate`.
 
-There, `vat` stands for the network `tax`, and `tax/rate` is the *original*. `Original.user` is
-`vat`; elsewhere, a *user* is the network that contains it (`networks/embedded_networks.py`).
+There, `vat` stands for the network `tax`, and `tax/rate` is the original. `Original.user` is `vat`.
 """
 
 from __future__ import annotations
