@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from flowctl.state.backup.dumps import Dumps
     from flowctl.state.calls.approvals import Approvals
     from flowctl.state.calls.call_owners import CallOwners
+    from flowctl.state.calls.call_rates import CallRates
     from flowctl.state.calls.call_samples import CallSamples
     from flowctl.state.calls.call_starts import CallStarts
     from flowctl.state.calls.calls import Calls
@@ -131,6 +132,8 @@ class Traffic:
     """Records the starts and outcomes of calls."""
     calls: Calls = _repository("state.calls.calls", "Calls")
     """Recorded calls and their results."""
+    rates: CallRates = _repository("state.calls.call_rates", "CallRates")
+    """The throughput of sockets."""
     starts: CallStarts = _repository("state.calls.call_starts", "CallStarts")
     """The starts of calls that must not start twice."""
     runs: Runs = _repository("state.calls.runs", "Runs")

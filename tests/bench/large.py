@@ -227,7 +227,7 @@ def traffic(control: Control) -> dict[str, float]:
         "ls calls --tag": best(lambda: _list_tagged(control, order)),
         "show of a call": best(lambda: kinds.sheet(control, "call", newest.id)),
         "pace of a network": best(
-            lambda: control.store.traffic.calls.pace("large", now - timedelta(seconds=30))
+            lambda: control.store.traffic.rates.pace("large", now - timedelta(seconds=30))
         ),
     }
     found["retention, one transaction"] = time_action(

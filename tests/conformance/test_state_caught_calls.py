@@ -31,6 +31,8 @@ def test_only_the_marks_of_a_pointer_make_a_failure_caught(store: Store) -> None
     assert sum(row.failed for row in calls.run_totals(run_ids)) == 2
     states = store.traffic.runs.states(run_ids).values()
     assert sum(state.failed for state in states) == sum(state.caught for state in states) == 2
-    rates = calls.pace(failed[0].network, failed[0].finished_at - timedelta(seconds=1))
+    rates = store.traffic.rates.pace(
+        failed[0].network, failed[0].finished_at - timedelta(seconds=1)
+    )
     assert {rate.status: rate.calls for rate in rates} == {"failed": 2, "finished": 2}
     assert "plain" in store.traffic.silent_failures.newest("", 10)

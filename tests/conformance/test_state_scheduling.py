@@ -146,7 +146,7 @@ def test_charts_read_traffic_joined_values_and_emitted_data(store: Store) -> Non
     assert store.scheduling.samples_of("network", ["shop", "x"], ["traffic"], NOON) == [stored]
     waiting = call("c", status=CallStatus.WAITING, started_at=None, finished_at=None)
     store.traffic.recorder.begin([waiting])
-    joined = store.traffic.calls.count_joined(NOON - timedelta(days=1), LATER)
+    joined = store.traffic.rates.count_joined(NOON - timedelta(days=1), LATER)
     assert joined == [("shop", waiting.socket, waiting.plug, 1)]
     note = '{"socket":"parse.rows","data":1}'
     store.events.add([Event(id=0, at=NOON, kind="call", object="c", action="data", network="shop", note=note)])  # fmt: skip

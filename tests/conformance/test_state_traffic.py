@@ -336,12 +336,12 @@ def test_network_throughput_is_summed_by_entry(store: Store) -> None:
     store.traffic.recorder.commit(
         [finished_commit("c3", **over | failed), finished_commit("c4", network="other")]
     )
-    found = {(pace.plug, pace.status): pace for pace in store.traffic.calls.pace("shop", NOON)}
+    found = {(pace.plug, pace.status): pace for pace in store.traffic.rates.pace("shop", NOON)}
     assert found["a-b", CallStatus.FINISHED].calls == 2
     assert found["a-b", CallStatus.FINISHED].seconds == pytest.approx(1.0)
     assert found["a-b", CallStatus.FAILED].seconds == 0
     assert len(found) == 2
-    assert store.traffic.calls.pace("shop", LATER) == []
+    assert store.traffic.rates.pace("shop", LATER) == []
 
 
 def test_results_of_sockets_in_a_run(store: Store) -> None:
@@ -534,7 +534,7 @@ def test_pace_counts_a_composing_call_when_its_function_has_ended(store: Store) 
         composing("early", started_at=before, finished_at=LATER),
         composing("batch", socket="store.save", started_at=before, finished_at=LATER),
     ])  # fmt: skip
-    paces = store.traffic.calls.pace("shop", NOON, batched=["store.save"])
+    paces = store.traffic.rates.pace("shop", NOON, batched=["store.save"])
     assert sorted((pace.status, pace.calls, pace.first) for pace in paces) == [
         (CallStatus.FINISHED, 1, NOON + timedelta(seconds=0.5)),
         (CallStatus.FINISHED, 1, LATER),

@@ -65,7 +65,7 @@ def test_a_cancelled_run_that_skips_its_handlers_is_noticed(monkeypatch):
 
 
 def test_a_handler_that_does_not_wait_for_other_branches_is_noticed(monkeypatch):
-    monkeypatch.setattr(CanvasRows, "strands", lambda _self, _canvas, _part: 1)
+    monkeypatch.setattr(CanvasRows, "active_branches", lambda _self, _canvas, _part: 1)
     monkeypatch.setattr(CanvasRows, "has_open_steps", lambda _self, _canvas, _part: False)
     assert is_noticed("step after its clean-up", "guards", (210, 605))
 

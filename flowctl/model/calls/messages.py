@@ -92,7 +92,7 @@ class Failure(Struct, frozen=True, kw_only=True):
 
     @property
     def reason(self) -> str:
-        """The type on which flowctl acts; empty if a task has only chosen the same word."""
+        """The type on which flowctl acts; empty if a task has raised a reserved type itself."""
         return "" if self.is_raised else self.type
 
     @property
@@ -120,8 +120,9 @@ UNKNOWN_TOTAL = 2**62
 
 
 Branch = tuple[int, int, str]
-"""Which part of how many a message has of a ticket, and a mark: of a generator, of a failure, or
-none for a fork.
+"""One division of a ticket: the index of the part, the number of parts, and a mark.
+
+The mark is that of a generator or of a failure, and empty for a fork.
 """
 
 
@@ -236,10 +237,11 @@ class Message(Value, frozen=True, kw_only=True):
     polls: int = 0
     """The attempts that do not count towards `retry`.
 
-    These are those up to its last poll below a deadline, or before its last final failure.
+    These are the attempts before the last final failure, and, in a composition with a deadline,
+    the attempts up to the last poll.
     """
     hops: int = 0
-    """Rises with each plug on the way to it; a limit on the number ends endless cycles."""
+    """The number of plugs on the way to this message; a limit ends endless cycles."""
     round: int = 0
     """The round of a task that returns a call of itself; its first call is round 0."""
     gathers: tuple[Gather, ...] = ()
@@ -394,7 +396,7 @@ class Outgoing(Struct, frozen=True, kw_only=True):
         return structs.replace(self, message=structs.replace(self.message, again=True))
 
     def as_resent(self) -> Outgoing:
-        """Return it as the repeat of a message that may have reached its queue as it is now."""
+        """Return a repeat of this message, which may have reached its queue without `again`."""
         message = self.message
         if message.again or message.keyed:  # the receivers of both copies check them
             return self.as_repeat()

@@ -59,7 +59,7 @@ class _Row(NamedTuple):
 
 
 class CallStarts(Repository):
-    """Which attempts have started. A *token* identifies one start, so its write can be repeated."""
+    """Which attempts have started. `token` identifies one start, so its write can be repeated."""
 
     def earlier(self, network: str, messages: Sequence[Message]) -> dict[CallId, str]:
         """Return the tokens of those of these attempts that have started, or may have."""

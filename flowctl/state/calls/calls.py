@@ -8,9 +8,9 @@ may have no record, so only `runs.py` can tell whether a run has ended.
 from __future__ import annotations
 
 import sys
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from datetime import datetime, timedelta
+from datetime import datetime
 from functools import partial
 from typing import Any
 
@@ -20,23 +20,23 @@ from peewee import JOIN, SQL, Case, fn
 from flowctl.errors import InvalidInput, NotFound, StateDenied
 from flowctl.model.addresses import has_socket
 from flowctl.model.calls.call_events import AS_NEW_CALL
-from flowctl.model.calls.call_queries import SORTED_AT_ONCE, CallFilter, InputRate
+from flowctl.model.calls.call_queries import SORTED_AT_ONCE, CallFilter
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.inputs import restore
 from flowctl.model.calls.messages import OMITTED
-from flowctl.model.calls.values import HIDDEN, JSON, MAX_LISTED_INPUT, Value
+from flowctl.model.calls.values import HIDDEN, MAX_LISTED_INPUT, Value
 from flowctl.model.cluster.retention import NO_LETTERS, DeadLetterSockets
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
 from flowctl.state.calls import previous_release
-from flowctl.state.calls.call_conditions import HAS_OWN_FAILURE, OWN_STATUS, conditions_of
+from flowctl.state.calls.call_conditions import HAS_OWN_FAILURE, conditions_of
 from flowctl.state.calls.call_deletion import CallDeletion
 from flowctl.state.calls.long_runs import LongRun, find_long
 from flowctl.state.calls.previous_release import NOT_RELAY
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Repository, reading, snapshot
-from flowctl.state.db.fields import micros, moment
+from flowctl.state.db.fields import moment
 from flowctl.state.db.rows import among, cached_sql, count, load, select
 from flowctl.state.db.tables import columns
 from flowctl.state.db.traffic_tables import (
@@ -47,22 +47,15 @@ from flowctl.state.db.traffic_tables import (
 )
 from flowctl.state.records.retention import awaits_dropped_steps, expired_calls
 
-_MAY_COMPOSE = "(outputs > 0 AND duration > 0 AND (status = 'waiting' OR finished_at IS NOT NULL))"
-_FUNCTION_END = "started_at + CAST(duration * 1000000 AS BIGINT)"
-_LISTED = tuple(name for name in Call.__struct_fields__ if name != "output")
+_LISTED_FIELDS = tuple(name for name in Call.__struct_fields__ if name != "output")
 _NEVER = 2**62
 """Greater than every timestamp."""
 _BEGAN = (CallRow.sent_at, CallRow.received_at, CallRow.started_at)
 _ENDED = (CallRow.finished_at, CallRow.started_at)
 _IS_OMITTED = (CallRow.status == CallStatus.CANCELLED) & CallRow.error.startswith(f"{OMITTED}:")
 _UNFINISHED = [status for status in CallStatus if status is not CallStatus.FINISHED]
-_LEAD = timedelta(minutes=1)
-_SHORT = 1000
-"""Bytes of a short result."""
-_SEARCHED_FOR_SHORT = 10
-"""Calls that are examined for each short result that is requested."""
 _INPUT_BYTES = 8 << 20
-"""Of inputs, after which a batch ends."""
+"""A batch of `input_batches` ends when its inputs have this size."""
 
 PageCursor = tuple[Any, int]
 """Where a call is in a sorted listing: the value that it is sorted by, and its number."""
@@ -83,7 +76,7 @@ class Calls(Repository):
         try:
             return self._find(id_or_prefix, Call.__struct_fields__)
         except StateDenied:
-            return self._find(id_or_prefix, _LISTED)
+            return self._find(id_or_prefix, _LISTED_FIELDS)
 
     @reading
     def _find(self, id_or_prefix: str, names: tuple[str, ...]) -> Call:
@@ -113,7 +106,7 @@ class Calls(Repository):
         If `most` limits the count, a result of `most` + 1 means that there are more.
         """
         where = conditions_of(self.database, filter)
-        query = CallRow.select(*columns(CallRow, _LISTED)).where(*where)
+        query = CallRow.select(*columns(CallRow, _LISTED_FIELDS)).where(*where)
         query = query.order_by(*_order(filter))
         page = self.database.rows(query.limit(filter.limit).offset(filter.offset))
         return [_call(row) for row in page], self._count_calls(where, filter.most)
@@ -132,8 +125,10 @@ class Calls(Repository):
         """
         where = [*conditions_of(self.database, filter)]
         if cursor:
-            where += _beyond(filter, cursor)
-        query = CallRow.select(*columns(CallRow, _LISTED), CallRow.at, CallRow.seq).where(*where)
+            where += _after_cursor(filter, cursor)
+        query = CallRow.select(*columns(CallRow, _LISTED_FIELDS), CallRow.at, CallRow.seq).where(
+            *where
+        )
         rows = self.database.rows(query.order_by(*_order(filter)).limit(filter.limit))
         calls = [_call(row[:-2]) for row in rows]
         if len(rows) < filter.limit:
@@ -146,13 +141,13 @@ class Calls(Repository):
     def runs_after(
         self, call_filter: CallFilter, cursor: PageCursor | None, old_before: datetime
     ) -> tuple[list[tuple[RunId, bool]], PageCursor | None]:
-        """Return what `page_after` does for a filter without `sort`, but much less of each call.
+        """Return a page like `page_after`, for a filter without `sort`.
 
-        That is its run, and whether it was received before `old_before`.
+        Each call gives only its run, and whether it was received before `old_before`.
         """
         where = [*conditions_of(self.database, call_filter)]
         if cursor:
-            where += _beyond(call_filter, cursor)
+            where += _after_cursor(call_filter, cursor)
         is_old = CallRow.received_at < old_before
         micros = SQL("at").alias("micros")  # converting all to times would double the cost
         query = CallRow.select(CallRow.run_id, is_old, micros, CallRow.seq).where(*where)
@@ -350,7 +345,7 @@ class Calls(Repository):
     def _list_calls(self, *where: Any) -> list[Call]:
         """Return calls without their printed output, oldest first."""
         order = (CallRow.at, CallRow.seq)
-        rows = select(self.database, columns(CallRow, _LISTED), *where, order=order)
+        rows = select(self.database, columns(CallRow, _LISTED_FIELDS), *where, order=order)
         return [_call(row) for row in rows]
 
     def last_call(self, run_id: RunId) -> Call | None:
@@ -365,10 +360,10 @@ class Calls(Repository):
         return find_long(self.database, [run_id]).get(run_id)
 
     @reading
-    def _last_call(self, among: Any) -> Call | None:
+    def _last_call(self, condition: Any) -> Call | None:
         order = (CallRow.finished_at.is_null(), CallRow.finished_at.desc(), CallRow.at, CallRow.seq)
-        fields = columns(CallRow, _LISTED)
-        rows = select(self.database, fields, among, NOT_RELAY, order=order, limit=1)
+        fields = columns(CallRow, _LISTED_FIELDS)
+        rows = select(self.database, fields, condition, NOT_RELAY, order=order, limit=1)
         return _call(rows[0]) if rows else None
 
     def run_totals(self, ids: Sequence[str]) -> list[RunRow]:
@@ -382,12 +377,12 @@ class Calls(Repository):
 
     @snapshot
     def _run_totals(self, ids: Sequence[str]) -> list[RunRow]:
-        long = find_long(self.database, ids)
-        short = [run_id for run_id in ids if run_id not in long]
+        long_runs = find_long(self.database, ids)
+        short = [run_id for run_id in ids if run_id not in long_runs]
         is_short = among(self.database, CallRow.run_id, short)
         totals = self._sum_runs(is_short, NOT_RELAY) if short else []
         is_uncounted = SQL(IS_UNFINISHED) | (CallRow.id == CallRow.run_id)
-        for run_id, run in long.items():
+        for run_id, run in long_runs.items():
             is_unfinished = (CallRow.run_id == run_id) & CallRow.status.in_(_UNFINISHED)
             chosen = (is_unfinished & SQL(IS_UNFINISHED)) | CallRow.id.in_(run.landmarks)
             totals += [
@@ -424,97 +419,6 @@ class Calls(Repository):
         ]
 
     @reading
-    def start_of_newest(self, network: str, since: datetime, number: int) -> datetime | None:
-        """Return the time since which a number of calls came; None if `pace` would read fewer."""
-        return self._start_of_newest(
-            number, CallRow.network == network, CallRow.at >= since - _LEAD
-        )
-
-    def _start_of_newest(self, number: int, *where: Any) -> datetime | None:
-        newest = CallRow.select(CallRow.at).where(*where).order_by(CallRow.at.desc())
-        return next((at for (at,) in self.database.rows(newest.limit(1).offset(number - 1))), None)
-
-    @reading
-    def pace(
-        self,
-        network: str,
-        since: datetime,
-        until: datetime | None = None,
-        *,
-        received_since: datetime | None = None,
-        batched: Collection[str] = (),
-    ) -> list[InputRate]:
-        """Return the throughput of the sockets of a network since a time, or in a period.
-
-        Calls received more than a minute before it, or before `received_since`, are not counted:
-        their number is unbounded, and this is read every second.
-
-        A call that has returned a composition counts when its function has ended. That time follows
-        from its duration, which at the sockets `batched` is only its share of a batch.
-        """
-        may_compose = SQL(_MAY_COMPOSE) & CallRow.socket.not_in(sorted(batched))
-        ended = Case(None, [(may_compose, SQL(_FUNCTION_END))], CallRow.finished_at)
-        keys = (CallRow.socket, CallRow.plug, OWN_STATUS)
-        ran = fn.COALESCE(fn.SUM(CallRow.duration), 0.0)
-        first = fn.MIN(ended).coerce(False)
-        query = CallRow.select(*keys, fn.COUNT(SQL("*")), ran, first)
-        lately = [CallRow.at >= (received_since or since - _LEAD), ended >= micros(since)]
-        if until is not None:
-            lately += [CallRow.at <= until, ended <= micros(until)]
-        where = [CallRow.network == network, *lately, NOT_RELAY]
-        return [
-            InputRate(
-                socket=socket,
-                plug=plug,
-                status=CallStatus.FINISHED if status == CallStatus.WAITING else CallStatus(status),
-                calls=calls,
-                seconds=float(seconds),
-                first=moment(first),
-            )
-            for socket, plug, status, calls, seconds, first in self.database.rows(
-                query.where(*where).group_by(*keys)
-            )
-        ]
-
-    @reading
-    def count_joined(self, since: datetime, until: datetime) -> list[tuple[str, str, str, int]]:
-        """Count a period's messages whose values joins have stored, by network, socket and plug."""
-        keys = (CallRow.network, CallRow.socket, CallRow.plug)
-        query = CallRow.select(*keys, fn.COUNT(SQL("*"))).where(
-            SQL(IS_UNFINISHED),
-            CallRow.status.in_([CallStatus.WAITING, CallStatus.JOINED]),
-            CallRow.at > since,
-            CallRow.at <= until,
-            CallRow.started_at.is_null(),
-            CallRow.worker != "",
-        )
-        return list(self.database.rows(query.group_by(*keys)))
-
-    @reading
-    def short_results(
-        self, network: str, processor: str, since: datetime, limit: int
-    ) -> list[tuple[datetime, str, bytes]]:
-        """Return end, socket and JSON result of the latest calls with short ones, oldest first."""
-        is_recent = CallRow.processor == processor, CallRow.at >= since
-        since = self._start_of_newest(_SEARCHED_FOR_SHORT * limit, *is_recent) or since
-        query = (
-            CallRow.select(CallRow.finished_at, CallRow.socket, ResultRow.body)
-            .join(ResultRow, on=(ResultRow.call_id == CallRow.id))
-            .where(
-                CallRow.processor == processor,
-                CallRow.network == network,
-                CallRow.at >= since,
-                CallRow.finished_at.is_null(False),
-                NOT_RELAY,
-                ResultRow.content_type == JSON,
-                fn.LENGTH(ResultRow.body) <= _SHORT,
-            )
-            .order_by(CallRow.at.desc())
-            .limit(limit)
-        )
-        return [(at, socket, bytes(body)) for at, socket, body in self.database.rows(query)][::-1]
-
-    @reading
     def results_of(self, run_id: str, sockets: Sequence[str]) -> list[tuple[Call, Result]]:
         """Return the calls of these sockets (`processor.socket`) in a run, with their results."""
         where = [CallRow.run_id == run_id, CallRow.socket.in_(list(sockets)), NOT_RELAY]
@@ -538,17 +442,17 @@ class Calls(Repository):
     def _with_results(self, *where: Any) -> list[tuple[Call, Result | None]]:
         """Return calls with their results, oldest first."""
         names = Result.__struct_fields__
-        cut = len(_LISTED)
+        call_width = len(_LISTED_FIELDS)
         query = (
-            CallRow.select(*columns(CallRow, _LISTED), *columns(ResultRow, names))
+            CallRow.select(*columns(CallRow, _LISTED_FIELDS), *columns(ResultRow, names))
             .join(ResultRow, JOIN.LEFT_OUTER, on=(ResultRow.call_id == CallRow.id))
             .where(*where)
             .order_by(CallRow.at, CallRow.seq)
         )
         return [
             (
-                _call(row[:cut]),
-                Result(**dict(zip(names, row[cut:], strict=True))) if row[-1] else None,
+                _call(row[:call_width]),
+                Result(**dict(zip(names, row[call_width:], strict=True))) if row[-1] else None,
             )
             for row in self.database.rows(query)
         ]
@@ -598,7 +502,7 @@ def _order(call_filter: CallFilter) -> list[Any]:
     return order if column is CallRow.at else [column.is_null(), *order]
 
 
-def _beyond(call_filter: CallFilter, cursor: PageCursor) -> list[Any]:
+def _after_cursor(call_filter: CallFilter, cursor: PageCursor) -> list[Any]:
     """Return the conditions for calls that follow a position in the order of a listing."""
     column, is_descending = _sort_column(call_filter)
     value, seq = cursor
@@ -612,7 +516,7 @@ def _beyond(call_filter: CallFilter, cursor: PageCursor) -> list[Any]:
 
 
 def _call(row: tuple[Any, ...]) -> Call:
-    return Call(**dict(zip(_LISTED, row, strict=True)))
+    return Call(**dict(zip(_LISTED_FIELDS, row, strict=True)))
 
 
 def _first_calls(in_runs: Any) -> Any:

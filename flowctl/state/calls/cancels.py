@@ -16,9 +16,6 @@ A cancellation is a row of the table `dropped`. Workers read the rows in the ord
 - With a prefix such as `shop:` (`in_network`), a key applies only to that network.
 
 `find_cancelled` alone decides what these keys mean for a call (`dropped.py`).
-
-The *aftermath* of a call is what it sends to the gathers and joins that wait for it
-(`model/calls/failed_tickets.py`).
 """
 
 from __future__ import annotations
@@ -73,7 +70,7 @@ from flowctl.state.networks.collectors import read_collectors
 from flowctl.state.networks.removal import reopen_left_values
 
 _KEEPS_RESULT = "its composition keeps its result; any other calls are cancelled by a user"
-_CLEANS_UP = '%"cleans_up":true%'
+_CLEANS_UP_PATTERN = '%"cleans_up":true%'
 """Matches a stored `Message` with that flag; `**` is peewee's ILIKE."""
 _WAITING_VALUES = f"""SELECT id, network FROM call WHERE run_id = {{0}} AND {IS_OPEN_CALL}
 AND {WAITS_UNSTARTED} AND (SELECT 1 FROM slot WHERE call_id = call.id LIMIT 1) = 1"""
@@ -87,7 +84,7 @@ class Cancels(Repository):
         """Cancel a call that runs, is queued or held, or waits in a join by a field.
 
         A queued or held call may not be recorded yet.
-        Unless it `interrupts`, an attempt that runs may finish.
+        Without `interrupts`, an attempt that runs may finish.
 
         Raises:
             Refused: it has ended, or does not wait for a worker.
@@ -96,8 +93,8 @@ class Cancels(Repository):
         now = self.database.clock.now()
         reopen_left_values(self.database, [call_id])
         # A purged message may be restored.
-        may_not_return = ~(SQL(IS_UNRUN) & (CallRow.status == CallStatus.CANCELLED))
-        rows = select(self.database, [CallRow.status], CallRow.id == call_id, may_not_return)
+        is_not_purged = ~(SQL(IS_UNRUN) & (CallRow.status == CallStatus.CANCELLED))
+        rows = select(self.database, [CallRow.status], CallRow.id == call_id, is_not_purged)
         # A call without a record may be queued, so it counts as active.
         status = next((status for (status,) in rows), CallStatus.RECEIVED)
         if status is CallStatus.WAITING and self._end_wait(call_id, now):
@@ -127,18 +124,18 @@ class Cancels(Repository):
         of_call = SlotRow.call_id == call_id, SlotRow.key.startswith(FIELD_KEY)
         if not (rows := select(self.database, [SlotRow.socket], *of_call)):
             return False
-        after = self._aftermath_of_value(call_id, rows[0][0], now)
-        if not self._let_go([call_id]):
+        aftermath = self._aftermath_of_value(call_id, rows[0][0], now)
+        if not self._delete_join_values([call_id]):
             return False
-        self._close([CallRow.id == call_id])
-        if after:
-            self._write_aftermath(call_id, after)
-            update(self.database, CallRow, [CallRow.id == call_id], outputs=after.outputs)
+        self._cancel_waiting([CallRow.id == call_id])
+        if aftermath:
+            self._write_aftermath(call_id, aftermath)
+            update(self.database, CallRow, [CallRow.id == call_id], outputs=aftermath.outputs)
         return True
 
-    def _write_aftermath(self, call_id: CallId, after: Aftermath) -> None:
-        put(self.database, [(call_id, sent) for sent in after.outgoing])
-        write_omissions(self.database, after.records)
+    def _write_aftermath(self, call_id: CallId, aftermath: Aftermath) -> None:
+        put(self.database, [(call_id, sent) for sent in aftermath.outgoing])
+        write_omissions(self.database, aftermath.records)
 
     def _aftermath_of_value(
         self, call_id: CallId, queue: QueueName, now: datetime
@@ -146,7 +143,7 @@ class Cancels(Repository):
         """Return what follows for the gathers and joins that wait for a value in a join by a field.
 
         Raises:
-            Refused: there may be some, and this account cannot read the value.
+            Refused: a gather or join may wait, and this account cannot read the value.
         """
         from flowctl.state.accounts.accounts import Accounts  # only now: workers do not need them
 
@@ -195,34 +192,36 @@ class Cancels(Repository):
         bump_revision(self.database)  # after the locks of the canvases, as in a commit
         reopen_left_values(self.database, ids)
         in_scope = [in_run, *self._outside_of_clean_up(run_id)]
-        values = self._let_go(CallRow.select(CallRow.id).where(*in_scope))
+        values = self._delete_join_values(CallRow.select(CallRow.id).where(*in_scope))
         drop(self.database, [run_id])
         rows = CanvasRows(self.database)
         trees = rows.trees(canvases).values()
         outermost = {tree.id for tree in trees if not (tree.nest or tree.cleans_up)}
-        kept = close_for_handlers(rows, canvases)
-        rows.forget(sorted(set(canvases) - kept))
-        self._end_waiting(in_scope, kept)
-        query = CallRow.select(CallRow.id).where(in_run, CallRow.status.in_(list(ACTIVE)))
-        gone = Cancelled(
+        kept_canvases = close_for_handlers(rows, canvases)
+        rows.forget(sorted(set(canvases) - kept_canvases))
+        self._end_waiting(in_scope, kept_canvases)
+        active_calls = CallRow.select(CallRow.id).where(in_run, CallRow.status.in_(list(ACTIVE)))
+        calls = len(self.database.rows(active_calls))
+        had_succeeded = bool(outermost) and _succeeded(rows, outermost & kept_canvases) == outermost
+        cancelled = Cancelled(
             run_id=run_id,
-            calls=len(self.database.rows(query)),
+            calls=calls,
             values=values,
             canvases=len(canvases),
-            had_succeeded=bool(outermost) and _succeeded(rows, outermost & kept) == outermost,
+            had_succeeded=had_succeeded,
         )
-        self._write_event(gone)
-        return gone
+        self._write_event(cancelled)
+        return cancelled
 
-    def _write_event(self, gone: Cancelled) -> None:
+    def _write_event(self, cancelled: Cancelled) -> None:
         event = Event(
             id=0,
             at=self.database.clock.now(),
             kind="run",
-            object=gone.run_id,
-            action=gone.outcome,
-            note=_KEEPS_RESULT if gone.had_succeeded else BY_USER.message,
-            run_id=gone.run_id,
+            object=cancelled.run_id,
+            action=cancelled.outcome,
+            note=_KEEPS_RESULT if cancelled.had_succeeded else BY_USER.message,
+            run_id=cancelled.run_id,
         )
         write_events(self.database, [event])
 
@@ -235,7 +234,7 @@ class Cancels(Repository):
         """Return the conditions that exclude the held calls and values that follow from handlers.
 
         Raises:
-            Refused: there may be some, and this account cannot read the messages that tell.
+            Refused: the run has handlers, and this account cannot read its waiting messages.
         """
         from flowctl.state.accounts.accounts import Accounts  # only now: workers do not need them
 
@@ -256,19 +255,19 @@ class Cancels(Repository):
             )
         return []
 
-    def _end_waiting(self, in_scope: Sequence[Any], kept: set[CallId]) -> None:
+    def _end_waiting(self, in_scope: Sequence[Any], kept_canvases: set[CallId]) -> None:
         """End the waiting calls of a run, except those of the canvases that its clean-up needs."""
-        if not kept:
-            self._close(in_scope)
+        if not kept_canvases:
+            self._cancel_waiting(in_scope)
             return
         is_waiting = [*in_scope, CallRow.status == CallStatus.WAITING]
         ids = {id_ for (id_,) in select(self.database, [CallRow.id], *is_waiting)}
-        for some in chunks(sorted(kept)):
+        for some in chunks(sorted(kept_canvases)):
             ids -= {*some, *patterns_of(self.database, some)}
         ids -= released_ids(self.database, ids)  # decided approvals end like queued calls
         for some in chunks(sorted(ids)):
             # The others are held, and end as steps must: when the scheduler has released them.
-            self._close([CallRow.id.in_(some), ~_is_held(some)])
+            self._cancel_waiting([CallRow.id.in_(some), ~_is_held(some)])
 
     def end_late_values(self, keys: Sequence[str]) -> int:
         """Cancel the values that have reached joins after `cancel_run`; return their number.
@@ -289,21 +288,21 @@ class Cancels(Repository):
 
     @writing
     def _end_values(self, ids: Sequence[CallId]) -> int:
-        count = self._let_go(list(ids))
-        self._close([CallRow.id.in_(list(ids))])
+        count = self._delete_join_values(list(ids))
+        self._cancel_waiting([CallRow.id.in_(list(ids))])
         return count
 
-    def _let_go(self, ids: Any) -> int:
+    def _delete_join_values(self, ids: Any) -> int:
         """Delete the values that calls of these ids have in joins; return their number."""
         query = SlotRow.select(SlotRow.call_id, SlotRow.socket, SlotRow.key)
         query = query.where(SlotRow.call_id.in_(ids))
         joins = sorted({(socket, key) for _, socket, key in self.database.rows(query)})
         lock_joins(self.database, joins)
-        held = [id_ for id_, *_ in self.database.rows(query)]
-        take(self.database, held)
+        with_values = [id_ for id_, *_ in self.database.rows(query)]
+        take(self.database, with_values)
         for socket, key in joins:
             forget_progress(self.database, socket, key)
-        return len(held)
+        return len(with_values)
 
     def _lock_canvases(self, where: Any) -> list[CallId]:
         # The outermost ones first, as in a commit.
@@ -311,8 +310,8 @@ class Cancels(Repository):
         rows = select(self.database, [CanvasRow.id], where, order=order, locked=True)
         return [CallId(id_) for (id_,) in rows]
 
-    def _close(self, where: Sequence[Any]) -> None:
-        """Close calls that wait for something which will not happen."""
+    def _cancel_waiting(self, where: Sequence[Any]) -> None:
+        """Record the waiting calls that meet these conditions as cancelled."""
         record_cancelled(self.database, [*where, CallRow.status == CallStatus.WAITING], BY_USER)
 
     @reading
@@ -354,7 +353,9 @@ def _succeeded(rows: CanvasRows, ids: Collection[CallId]) -> set[CallId]:
 
 def _cleaning_up(table: Any, ids: Any) -> Any:
     """Return the query for those of these calls whose messages in a table follow from handlers."""
-    return table.select(table.call_id).where(table.call_id.in_(ids), table.message**_CLEANS_UP)
+    return table.select(table.call_id).where(
+        table.call_id.in_(ids), table.message**_CLEANS_UP_PATTERN
+    )
 
 
 def _is_held(ids: Sequence[str]) -> Any:
@@ -366,8 +367,9 @@ def _is_held(ids: Sequence[str]) -> Any:
 def forget_cancelled(database: Database, calls: Iterable[tuple[str, str, str]]) -> None:
     """Delete the cancellations of calls (ID, network, status), but not of steps and runs.
 
-    A key that is sent again makes the same ID. Those of failed calls remain, too: their dead
-    letters must not run. The message of a step that has ended may still be in a paused queue.
+    An idempotency key that is sent again makes the same ID. The cancellations of failed calls
+    remain, too: their dead letters must not run. The message of an ended step may still be in a
+    paused queue.
     """
     keys = []
     for id_, network, status in calls:

@@ -75,7 +75,7 @@ from flowctl.state.db.rows import delete, select, update
 from flowctl.state.db.traffic_tables import CallRow
 
 KEEP_ROW = "ON CONFLICT (id) DO NOTHING"
-_FINAL = (REJECTED, BY_USER.type)
+_FINAL_FAILURES = (REJECTED, BY_USER.type)
 """The types of the failures that no retry can repair."""
 
 
@@ -97,7 +97,7 @@ class Canvases:
         self._parts = PartCounter()
         self._created: dict[CallId, Canvas] = {}
         self._former_rounds: dict[CallId, Canvas] = {}
-        """The rounds of loops that new canvases replace, by the IDs of these."""
+        """The rounds of loops that new canvases replace, by the IDs of the new canvases."""
 
     @property
     def finished(self) -> Counter[RunId]:
@@ -108,8 +108,8 @@ class Canvases:
         """Let failure reports send nothing if their canvases continued while they were queued."""
         ids = sorted({report.failed_canvas for report in reports if report.failed_canvas})
         self.rows.lock(ids)
-        goes_on = CallRow.status.in_([CallStatus.WAITING, CallStatus.FINISHED])
-        rows = select(self._database, [CallRow.id], CallRow.id.in_(ids), goes_on)
+        has_continued = CallRow.status.in_([CallStatus.WAITING, CallStatus.FINISHED])
+        rows = select(self._database, [CallRow.id], CallRow.id.in_(ids), has_continued)
         continued = {id_ for (id_,) in rows}
         for report in (report for report in reports if report.failed_canvas in continued):
             status = CallStatus.SUPERSEDED
@@ -124,12 +124,12 @@ class Canvases:
     def create(self, batch: Sequence[Finished]) -> tuple[list[Finished], set[CallId]]:
         """Store the canvases that start with a batch; return the batch without those that exist.
 
-        The set contains those of them that this very batch has started, if its answer was lost.
-        Another send with the same key has started the others.
+        The set has the existing canvases that an earlier try of this batch has started, whose
+        answer was lost. Another send with the same key has started the other existing canvases.
         """
         launched = [outcome.launch.canvas for outcome in batch if outcome.launch]
         outer = self._lock_outer(batch, launched)
-        trees = {canvas.id: self._in_nest(canvas, outer) for canvas in launched}
+        trees = {canvas.id: self._nested(canvas, outer) for canvas in launched}
         rows = [(id_, False, encode(tree), tree.outer) for id_, tree in sorted(trees.items())]
         columns = ("id", "failed", "canvas", "outer_step")
         written = upsert(self._database, "canvas", columns, rows, KEEP_ROW)
@@ -159,14 +159,15 @@ class Canvases:
         texts += [outcome.pointer for outcome in batch]  # all at once, in the order of their locks
         return self.rows.lock({pointer.canvas for pointer in map(read_pointer, texts) if pointer})
 
-    def _in_nest(self, canvas: Canvas, outer: dict[CallId, LockedCanvas]) -> Canvas:
-        """Return a new canvas with its nest, and in the place of the round that it replaces."""
+    def _nested(self, canvas: Canvas, outer: dict[CallId, LockedCanvas]) -> Canvas:
+        """Return a new canvas with its `nest`; a round gets the `outer` of the round before."""
         pointer = read_pointer(canvas.outer)
         if pointer is None or pointer.canvas not in outer:
             return canvas
         around = outer[pointer.canvas].tree
         canvas = structs.replace(canvas, nest=around.nest or around.id)
-        if not (canvas.round and around.round) or outer[pointer.canvas].has_failures:
+        is_later_round = canvas.round and around.round
+        if not is_later_round or outer[pointer.canvas].has_failures:
             return canvas
         self._former_rounds[canvas.id] = around
         return structs.replace(canvas, outer=around.outer)
@@ -191,17 +192,17 @@ class Canvases:
         if unused:
             self.rows.forget(sorted(unused))
 
-    # Their progress
+    # The progress of canvases
 
     def advance(
         self, batch: Sequence[Finished], new: Sequence[Finished], won: set[CallId]
     ) -> Committed:
         """Apply the outcomes that are `new` on record; return what the calls that `won` send."""
-        rule = KEEP_ROW if are_sent_canvases(batch) else PROGRESS
+        on_conflict = KEEP_ROW if are_sent_canvases(batch) else PROGRESS
         changes = CanvasChanges(self._database.clock.now())
         self._launch(changes, new)
         changes.steps += filter(None, map(_step_end, new))
-        outgoing, answers = self._follow(changes, rule)
+        outgoing, answers = self._follow(changes, on_conflict)
         sent = _by_owner(outgoing)
         unsent = self._unsent_messages(batch, {outcome.call.id for outcome in new})
         next_steps = {id_: tuple(sent.get(id_, unsent.get(id_, ()))) for id_ in won}
@@ -218,7 +219,7 @@ class Canvases:
         self._follow(previous_release.unchecked_failures(self.rows, id_), PROGRESS)
 
     def _follow(
-        self, changes: CanvasChanges, rule: str
+        self, changes: CanvasChanges, on_conflict: str
     ) -> tuple[list[tuple[CallId, Outgoing]], list[tuple[Message, Answer]]]:
         """Write changes and all that follows; return messages with their owners, and replies."""
         outgoing: list[tuple[CallId, Outgoing]] = []
@@ -226,9 +227,9 @@ class Canvases:
         while changes.has_work:
             self._apply_steps(changes)
             self._complete_lists(changes)
-            self._write(changes, rule)
+            self._write_changes(changes, on_conflict)
             following = CanvasChanges(changes.now)
-            self._end(changes, following)
+            self._end_finished_and_failed(changes, following)
             outgoing += changes.outgoing
             answers += changes.answers
             changes = following
@@ -251,7 +252,8 @@ class Canvases:
         steps = [
             end
             for step in changes.steps
-            if (canvas := locked.get(step.pointer.canvas)) and (end := self._accept(canvas, step))
+            if (canvas := locked.get(step.pointer.canvas))
+            and (end := self._effective_end(canvas, step))
         ]
         # First, so that the other steps of this commit start nothing in the closed parts.
         Closing(self.rows, WITH_OUTER).after_final_failures(
@@ -262,13 +264,13 @@ class Canvases:
         dropped = defaultdict[str, list[CallId]](list)
         for step in steps:
             canvas = locked[step.pointer.canvas]
-            if kind := _dropped_for(canvas, step):
+            if kind := _closing_that_dropped(canvas, step):
                 dropped[kind].append(step.call)
             self._apply_step(changes, canvas, step)
         for kind, ids in dropped.items():
             self._explain_dropped(ids, REASONS[kind])
 
-    def _accept(self, canvas: LockedCanvas, step: StepEnd) -> StepEnd | None:
+    def _effective_end(self, canvas: LockedCanvas, step: StepEnd) -> StepEnd | None:
         """Return the end that follows from the outcome of a step; None if it changes nothing."""
         if isinstance(step.outcome, Failure) and not self._accepts_failure(canvas, step):
             return None
@@ -285,18 +287,22 @@ class Canvases:
         """Return whether a failure counts now; the message of a caught one can no longer run."""
         pointer = step.pointer
         is_omitted = pointer.keep and not pointer.is_caught
-        if is_omitted and canvas.tree.nest and _has_type(step, PURGED, REMOVED, *BROKER_REASONS):
+        if (
+            is_omitted
+            and canvas.tree.nest
+            and _has_failed_with(step, PURGED, REMOVED, *BROKER_REASONS)
+        ):
             returning_steps.note(self._database, canvas.tree.run_id)
         part = part_of(canvas.tree.program, pointer.path)
         if part and self.rows.has_ended(pointer.canvas, part):
             return False
         is_cancelled = canvas.closed.get("") in FROM_OUTSIDE
-        if _has_type(step, REMOVED) and pointer.is_handler and is_cancelled:
+        if _has_failed_with(step, REMOVED) and pointer.is_handler and is_cancelled:
             return False  # the canvas would end as cancelled, as if its handler had run
-        if _has_type(step, REMOVED) and _is_in_caught_part(canvas, step):
+        if _has_failed_with(step, REMOVED) and _is_in_caught_part(canvas, step):
             # Its message stays, and may be given to another task.
             return canvas.is_closed_at(pointer.path)
-        if pointer.is_caught and _has_type(step, PURGED, *BROKER_REASONS):
+        if pointer.is_caught and _has_failed_with(step, PURGED, *BROKER_REASONS):
             Closing(self.rows, WITH_OUTER).drop_step(canvas, pointer.path)
         return True
 
@@ -331,9 +337,9 @@ class Canvases:
             arrivals = changes.arrivals
             changes.arrivals = defaultdict(list)
             locked = self.rows.lock({canvas for canvas, _ in arrivals})
-            for (canvas, path), last in self._fill(arrivals, locked):
+            for (canvas, path), last in self._store_arrivals(arrivals, locked):
                 tree = locked[canvas].tree
-                value = list_value(self._database, tree, self._drain(canvas, path))
+                value = list_value(self._database, tree, self._take_values(canvas, path))
                 moves = complete_list(tree.program, path, value)
                 changes.follow(tree, moves, last.cause, last.owner)
             self._write_nodes(changes)
@@ -352,33 +358,31 @@ class Canvases:
             hold(self._database, changes.held)
             changes.held = []
 
-    def _fill(
+    def _store_arrivals(
         self, arrivals: dict[CanvasPosition, list[Arrival]], locked: dict[CallId, LockedCanvas]
     ) -> list[tuple[CanvasPosition, Arrival]]:
         """Store values; return the lists that are full now, with the value that completed each."""
         rows = []
         by_slot = {}
-        for position, values in arrivals.items():
-            canvas = position[0]
-            path = path_text(position[1])
+        for (canvas, path), values in arrivals.items():
             results = [value.body for value in values]
-            bodies = fit_results(self._database, locked[canvas].tree, position[1], results)
+            bodies = fit_results(self._database, locked[canvas].tree, path, results)
             for value, body in zip(values, bodies, strict=True):
-                id_ = slot_id(canvas, position[1], value.index)
-                by_slot[id_] = position, value
-                rows.append((id_, canvas, path, value.index, body))
+                id_ = slot_id(canvas, path, value.index)
+                by_slot[id_] = (canvas, path), value
+                rows.append((id_, canvas, path_text(path), value.index, body))
         names = ("id", "canvas", "path", "position", "body")
         new = defaultdict[CanvasPosition, list[Arrival]](list)
         for id_ in upsert(self._database, "canvas_slot", names, rows, KEEP_ROW):
             position, value = by_slot[id_]
             new[position].append(value)
         return [
-            (position, arrivals[position][-1])
-            for position in sorted(new)
-            if self._count(locked[position[0]].tree, position[1], new[position])
+            ((canvas, path), arrivals[canvas, path][-1])
+            for canvas, path in sorted(new)
+            if self._count_arrivals(locked[canvas].tree, path, new[canvas, path])
         ]
 
-    def _count(self, canvas: Canvas, path: Path, values: Sequence[Arrival]) -> bool:
+    def _count_arrivals(self, canvas: Canvas, path: Path, values: Sequence[Arrival]) -> bool:
         """Count new values; return whether they were the last missing ones of a list."""
         where = [CanvasNodeRow.canvas == canvas.id, CanvasNodeRow.path == path_text(path)]
         update(self._database, CanvasNodeRow, where, arrived=CanvasNodeRow.arrived + len(values))
@@ -388,33 +392,33 @@ class Canvases:
                 self._parts.end(canvas, (*path, value.index), has_failed=value.is_failure)
         return any(arrived == total for arrived, total in rows)
 
-    def _drain(self, canvas: CallId, path: Path) -> list[bytes]:
+    def _take_values(self, canvas: CallId, path: Path) -> list[bytes]:
         where = [CanvasSlotRow.canvas == canvas, CanvasSlotRow.path == path_text(path)]
         order = (CanvasSlotRow.position,)
         rows = select(self._database, [CanvasSlotRow.body], *where, order=order)
         delete(self._database, CanvasSlotRow, *where)
         return [body for (body,) in rows]
 
-    def _write(self, changes: CanvasChanges, rule: str) -> None:
+    def _write_changes(self, changes: CanvasChanges, on_conflict: str) -> None:
         rows = [
             (canvas, path_text(path), cause, encode(failure))
             for canvas, path, cause, failure in changes.broken
         ]
         insert_new(self._database, "canvas_failure", ("canvas", "path", "call_id", "failure"), rows)
-        for canvas in self.rows.lock({broken[0] for broken in changes.broken}).values():
+        for canvas in self.rows.lock({id_ for id_, *_ in changes.broken}).values():
             if not canvas.has_failures:
                 canvas.has_failures = True
                 self.rows.save(canvas)
-        written = write_calls(self._database, changes.opened.values(), rule)
+        written = write_calls(self._database, changes.opened.values(), on_conflict)
         self.rows.finished.update(finished_runs(changes.opened[CallId(id_)] for id_ in written))
         for id_, starts in changes.roots.items():
             update(self._database, CallRow, [CallRow.id == id_], outputs=CallRow.outputs + starts)
         for run_id, ids in changes.finished.items():
             self.rows.finish_calls(run_id, ids, changes.now)
 
-    # Their ends
+    # The ends of canvases
 
-    def _end(self, changes: CanvasChanges, following: CanvasChanges) -> None:
+    def _end_finished_and_failed(self, changes: CanvasChanges, following: CanvasChanges) -> None:
         """End the canvases that have a result, and the parts in which no step is left to run."""
         ends = CanvasEnds(self.rows, following)
         for tree, result, owner in changes.ended:
@@ -458,7 +462,7 @@ def _step_end(outcome: Finished) -> StepEnd | None:
     return StepEnd(pointer, call.id, call.id, failure)
 
 
-def _has_type(step: StepEnd, *types: str) -> bool:
+def _has_failed_with(step: StepEnd, *types: str) -> bool:
     return isinstance(step.outcome, Failure) and step.outcome.reason in types
 
 
@@ -467,7 +471,9 @@ def _is_final(canvas: LockedCanvas, step: StepEnd) -> bool:
     if not isinstance(step.outcome, Failure):
         return False
     is_passed_on = isinstance(at(canvas.tree.program, step.pointer.path), Guard)
-    return is_passed_on or _has_type(step, *_FINAL) or _is_in_caught_part(canvas, step)
+    return (
+        is_passed_on or _has_failed_with(step, *_FINAL_FAILURES) or _is_in_caught_part(canvas, step)
+    )
 
 
 def _is_in_caught_part(canvas: LockedCanvas, step: StepEnd) -> bool:
@@ -475,10 +481,10 @@ def _is_in_caught_part(canvas: LockedCanvas, step: StepEnd) -> bool:
     return pointer_of(canvas.tree, step.pointer.path).is_caught
 
 
-def _dropped_for(canvas: LockedCanvas, step: StepEnd) -> str | None:
+def _closing_that_dropped(canvas: LockedCanvas, step: StepEnd) -> str | None:
     """Return the kind of the closing that has dropped a step, unless a user has cancelled it."""
     path = step.pointer.path
-    if step.pointer.is_handler or not _has_type(step, BY_USER.type):
+    if step.pointer.is_handler or not _has_failed_with(step, BY_USER.type):
         return None
     is_cause = canvas.closing_cause(path) in (CANCELLED, path_text(path))
     return None if is_cause else canvas.closing_kind(path)

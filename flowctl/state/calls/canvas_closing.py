@@ -54,31 +54,31 @@ class Closing:
         """`kind` is why the canvases inside a closed part are closed: a key of `REASONS`."""
         self._rows = rows
         self._kind = kind
-        self._parts: list[tuple[Canvas, Path]] = []
-        self._single_strands: list[tuple[Canvas, Path]] = []
+        self._closed_parts: list[tuple[Canvas, Path]] = []
+        self._parts_with_one_branch: list[tuple[Canvas, Path]] = []
         """The parts that fail finally, but have no other branch to close."""
-        self._marked: dict[CallId, LockedCanvas] = {}
+        self._changed_canvases: dict[CallId, LockedCanvas] = {}
 
     def cancel(self, canvas: LockedCanvas) -> None:
         """Close a whole canvas. That is a final failure for the canvases around it."""
         self._close_inner([canvas])
-        if outer := self._outer(canvas):
+        if outer := self._outer_step(canvas):
             self._close_outwards(*outer)
-        self._drop()
+        self._store_closed()
 
     def after_final_failures(self, steps: Iterable[tuple[LockedCanvas, Path]]) -> None:
         """Close the other branches, up to the parts that omit, keep or catch these failures."""
         for canvas, path in steps:
             self._close_outwards(canvas, path)
-        self._drop()
+        self._store_closed()
 
     def after_deadline(self, canvas: LockedCanvas, path: Path) -> None:
         """Close the steps below a deadline, and the branches that end with its failure."""
         part = part_of(canvas.tree.program, path)
         self._close_part(canvas, part, path)
-        if not part and (outer := self._outer(canvas)):
+        if not part and (outer := self._outer_step(canvas)):
             self._close_outwards(*outer)
-        self._drop()
+        self._store_closed()
 
     def drop_step(self, canvas: LockedCanvas, path: Path) -> None:
         """Keep a step from running if its message returns."""
@@ -90,17 +90,17 @@ class Closing:
     def _close_outwards(self, canvas: LockedCanvas, path: Path) -> None:
         while not canvas.is_closed_at(path):
             part = part_of(canvas.tree.program, path)
-            if self._rows.strands(canvas.tree.id, part) > 1:
+            if self._rows.active_branches(canvas.tree.id, part) > 1:
                 self._close_part(canvas, part, path)
             else:
-                self._single_strands.append((canvas.tree, part))
-            outer = None if part else self._outer(canvas)
+                self._parts_with_one_branch.append((canvas.tree, part))
+            outer = None if part else self._outer_step(canvas)
             if outer is None:
                 return
             canvas, path = outer
 
-    def _outer(self, canvas: LockedCanvas) -> tuple[LockedCanvas, Path] | None:
-        """Return the canvas of which one is a step, and its position there."""
+    def _outer_step(self, canvas: LockedCanvas) -> tuple[LockedCanvas, Path] | None:
+        """Return the outer canvas of a canvas, and the position of the step in it."""
         pointer = canvas.tree.outer_pointer
         if pointer and (outer := self._rows.lock([pointer.canvas]).get(pointer.canvas)):
             return outer, pointer.path
@@ -108,7 +108,7 @@ class Closing:
 
     def _close_part(self, canvas: LockedCanvas, part: Path, cause: Path) -> None:
         """Close a part because of the node at `cause`; a canvas there ends by itself."""
-        self._mark(canvas, part, path_text(cause))
+        self._mark_closed(canvas, part, path_text(cause))
         positions = _inner_canvases(self._rows, canvas.tree.id, part)
         inner = [inner_id for inner_id, path in positions.items() if path != cause]
         self._close_inner(list(self._rows.lock(inner).values()))
@@ -118,9 +118,9 @@ class Closing:
         closed = []
         for canvas in canvases:  # it grows during the iteration
             # A cancellation prevails over a failure or deadline whose steps have yet to end.
-            prevails = self._kind == CANCELLED and has_final_failure(canvas)
-            if prevails or not canvas.is_closed_at(()):
-                self._mark(canvas, (), self._kind)
+            overrides_failure = self._kind == CANCELLED and has_final_failure(canvas)
+            if overrides_failure or not canvas.is_closed_at(()):
+                self._mark_closed(canvas, (), self._kind)
                 closed.append(canvas.tree)
             canvases += self._rows.lock(_inner_canvases(self._rows, canvas.tree.id, ())).values()
         # No step will come back to end those that have failed before.
@@ -136,21 +136,23 @@ class Closing:
         record_cancelled(database, is_waiting, REASONS[self._kind])
         self._rows.end_patterns(id_, (), CallStatus.CANCELLED, database.clock.now())
 
-    def _mark(self, canvas: LockedCanvas, part: Path, cause: str) -> None:
+    def _mark_closed(self, canvas: LockedCanvas, part: Path, cause: str) -> None:
         canvas.closed[path_text(part)] = cause
         canvas.has_failures = True
-        self._marked[canvas.tree.id] = canvas
-        self._parts.append((canvas.tree, part))
+        self._changed_canvases[canvas.tree.id] = canvas
+        self._closed_parts.append((canvas.tree, part))
 
-    def _drop(self) -> None:
+    def _store_closed(self) -> None:
         """Store the closed parts, and the keys by which workers drop their steps."""
-        returning_steps.drop_within(self._rows.database, [*self._parts, *self._single_strands])
-        if not self._parts:
+        returning_steps.drop_within(
+            self._rows.database, [*self._closed_parts, *self._parts_with_one_branch]
+        )
+        if not self._closed_parts:
             return
-        for canvas in self._marked.values():
+        for canvas in self._changed_canvases.values():
             self._rows.save(canvas)
         keys: list[str] = []
-        for tree, part in self._parts:
+        for tree, part in self._closed_parts:
             keys += map(with_dropped_steps, (tree.run_id, tree.nest or tree.id))
             keys.append(steps_of(tree.id, path_text(part)))
         bump_revision(self._rows.database)
@@ -179,7 +181,7 @@ def has_succeeded(rows: CanvasRows, canvas: LockedCanvas) -> bool:
 
 
 def _last_canvases(rows: CanvasRows, canvas: LockedCanvas) -> list[CallId] | None:
-    """Return the canvases that the last steps of one have returned.
+    """Return the canvases that the last steps of a canvas have returned.
 
     Returns None if anything is left besides these and the clean-up of successes.
     """
@@ -205,10 +207,10 @@ def _have_finished(rows: CanvasRows, ids: Sequence[CallId]) -> bool:
 
 
 def close_for_handlers(rows: CanvasRows, ids: Sequence[CallId]) -> set[CallId]:
-    """Close the nests with handlers among all canvases of a run; return those that must stay.
+    """Close the canvases of a run that have handlers; return the canvases that must stay.
 
-    These are the canvases of such nests, and those that clean up. A nest that keeps a place in a
-    limit stays, too: the next call must not start while one of its steps runs.
+    Nested canvases stay together, if one of them has handlers, cleans up or keeps a place in a
+    limit. With a place, the next call must not start while one of the steps runs.
     """
     trees = rows.trees(ids).values()
     staying = [tree for tree in trees if tree.cleans_up or tree.keeps_place or tree.has_handlers]

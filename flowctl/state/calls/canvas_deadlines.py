@@ -121,7 +121,7 @@ def renew_deadlines(rows: CanvasRows, canvas: Canvas, steps: Sequence[Path]) -> 
     reopened = Counter(step[:depth] for step in steps for depth in range(len(step)))
     for path, count in sorted(reopened.items()):
         node = at(canvas.program, path)
-        if isinstance(node, Deadline) and rows.open_strands(canvas.id, path) <= count:
+        if isinstance(node, Deadline) and rows.running_branches(canvas.id, path) <= count:
             renewed = due_at(database, moment_of(node.at, now))
             update(database, CanvasNodeRow, _is_at(canvas.id, path), due_at=renewed)
 

@@ -65,8 +65,8 @@ class CanvasEnds:
         if pointer := _outer_step(canvas):
             self._changes.steps.append(StepEnd(pointer, canvas.id, owner, result))
         elif exits := self._exits(canvas):
-            after = composition_ends.after_result(exits, canvas, result, self._now)
-            outputs = self._send(after, owner)
+            aftermath = composition_ends.after_result(exits, canvas, result, self._now)
+            outputs = self._send(aftermath, owner)
         elif canvas.exit:
             self._changes.report_result(canvas, result, owner)
             outputs = 1
@@ -82,14 +82,14 @@ class CanvasEnds:
     def fail(self, canvas: Canvas, failure: Failure, cause: CallId, owner: CallId) -> None:
         """End a canvas with the failure of the call `cause`.
 
-        It is kept for a retry, unless its failure is caught.
+        The canvas is kept for a retry, unless its failure is caught.
         """
         if canvas.keeps_place:
             free_unless_needed(self._rows, [canvas.id])
         recorded = without_large_input(failure)
         error = hide_links(error_of(recorded))[:500]
         is_waiting = [CallRow.id == canvas.id, CallRow.status == CallStatus.WAITING]
-        mark = FINAL_MARK if _needs_alert(canvas, failure) else ""
+        alert_mark = FINAL_MARK if _needs_alert(canvas, failure) else ""
         if not update(
             self._database,
             CallRow,
@@ -97,7 +97,7 @@ class CanvasEnds:
             status=CallStatus.FAILED,
             finished_at=self._now,
             failure=hide_links(encode(recorded)),
-            error=error + mark,
+            error=error + alert_mark,
         ):
             # Its call had ended before, but a restored step has reopened the patterns around it.
             self._rows.end_patterns(canvas.id, (), CallStatus.CANCELLED, self._now)
@@ -117,19 +117,19 @@ class CanvasEnds:
     def _pass_on_failure(
         self, canvas: Canvas, failure: Failure, cause: CallId, owner: CallId
     ) -> int:
-        """Return the number of calls that result from it."""
+        """Pass the failure to the outer canvas or the exit; return the number of new calls."""
         if pointer := _outer_step(canvas):
             of_step = structs.replace(failure, step=failure.step or canvas.id)
             self._changes.steps.append(StepEnd(pointer, canvas.id, owner, of_step))
             return 0
         if exits := self._exits(canvas):
             task_input = self._input(canvas) if exits.of_kind(PlugKind.ERROR) else None
-            after = composition_ends.after_failed_step(
+            aftermath = composition_ends.after_failed_step(
                 exits, canvas, failure, task_input, self._now
             )
             call = composition_ends.task_call(exits, canvas, CallStatus.FAILED, self._now)
-            write_events(self._database, after.events(call))
-            return self._send(after, owner)
+            write_events(self._database, aftermath.events(call))
+            return self._send(aftermath, owner)
         if not canvas.exit:
             return 0
         if canvas.is_returned:  # its task was removed, and reports the failure if it returns
@@ -146,21 +146,21 @@ class CanvasEnds:
         if pointer := read_pointer(canvas.outer):
             self._changes.steps.append(StepEnd(pointer, canvas.id, owner, BY_USER))
         elif canvas.exit and (exits := self._read_cached_exits(canvas.exit)):
-            after = composition_ends.after_cancelled(exits, canvas, self._now)
-            self._update(canvas, outputs=CallRow.outputs + self._send(after, owner))
+            aftermath = composition_ends.after_cancelled(exits, canvas, self._now)
+            self._update(canvas, outputs=CallRow.outputs + self._send(aftermath, owner))
         self._rows.forget([canvas.id])
 
     def end_round(self, canvas: Canvas) -> None:
-        """End a round of a loop without a result: the next round has taken its place."""
+        """End a round of a loop without a result: the next round has replaced it."""
         ids = [*self._rows.pattern_ids(canvas.id, ()), canvas.id]
         self._rows.finish_calls(RunId(canvas.run_id), ids, self._now)
         self._rows.forget([canvas.id])
 
-    def _send(self, after: Aftermath, owner: CallId) -> int:
+    def _send(self, aftermath: Aftermath, owner: CallId) -> int:
         """Send what follows from an end; return the number of calls that result from it."""
-        write_calls(self._database, after.records, FIRST)
-        self._changes.outgoing += [(owner, outgoing) for outgoing in after.outgoing]
-        return after.outputs
+        write_calls(self._database, aftermath.records, FIRST)
+        self._changes.outgoing += [(owner, outgoing) for outgoing in aftermath.outgoing]
+        return aftermath.outputs
 
     def _update(self, canvas: Canvas, **values: object) -> None:
         update(self._database, CallRow, [CallRow.id == canvas.id], **values)
@@ -219,15 +219,15 @@ def _status_of_patterns(canvas: Canvas) -> CallStatus:
 def _read_exits(database: Database, former_queue: QueueName) -> Exits | None:
     queue = name_changes.history(database).present(former_queue)
     network, socket = split_queue(queue)
-    is_owner = ProcessorRow.network == network, ProcessorRow.name == processor_of(socket)
-    owners = select(database, [ProcessorRow.spec], *is_owner)
-    if not (owners and select(database, [SocketRow.name], SocketRow.queue == queue)):
+    is_processor = ProcessorRow.network == network, ProcessorRow.name == processor_of(socket)
+    processors = select(database, [ProcessorRow.spec], *is_processor)
+    if not (processors and select(database, [SocketRow.name], SocketRow.queue == queue)):
         return None
     plugs = flow_queries.plugs(database, PlugRow.network == network, PlugRow.source == socket)
     plugs += network_links.from_network(database, network)
     # The column `source` of a plug from another network has its target.
     plugs = [plug for plug in plugs if plug.spec.source == socket]
-    [(spec,)] = owners
+    [(spec,)] = processors
     return Exits(
         queue=queue,
         plugs=plugs,

@@ -107,7 +107,7 @@ class CanvasFailures:
 
     def give_up(self, steps: Sequence[str]) -> None:
         """End the other branches of running canvases, since these failed steps get no retry."""
-        is_running = cache(self._rows.has_open_steps)  # closing changes no strand
+        is_running = cache(self._rows.has_open_steps)  # closing ends no branch
         failed = []
         for breakage in self.breakages((), steps):
             pointer: Pointer | None = breakage.pointer

@@ -1,4 +1,4 @@
-"""Ends the parts of a canvas in which all open branches have failed."""
+"""Ends the parts of a canvas in which all active branches have failed."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ class FailedParts:
             self._save_without_forgotten()
 
     def _has_only_failures(self, part: Path, touched: Path) -> bool:
-        """Return whether all strands of a part have failed; `touched` is a position in it."""
+        """Return whether all branches of a part have failed; `touched` is a position in it."""
         id_ = self._tree.id
         if not self._rows.has_failure(id_, part) or self._has_open_branch(part, touched):
             return False
@@ -85,7 +85,7 @@ class FailedParts:
     def _has_open_branch(self, part: Path, touched: Path) -> bool:
         """Return whether a long list around a position has a step left in its last branches.
 
-        Branches start in order, so these end late. Until then, no commit has to count all strands.
+        Branches start in order, so these end late. Until then, no commit has to count branches.
         """
         id_ = self._tree.id
         row = CanvasNodeRow

@@ -4,8 +4,7 @@ A step may return a further canvas. The outermost canvas (`Canvas.nest`) is lock
 transactions can go up or down nested canvases without a deadlock.
 
 A failure ends a *part* of a canvas: the innermost branch whose failure is omitted, kept or caught,
-or else the whole canvas, with the path `()`. A part has one open branch at first, and one more for
-each further branch of a list that has started. A branch whose step has failed has a row in
+or else the whole canvas, with the path `()`. A branch whose step has failed has a row in
 `canvas_failure`.
 """
 
@@ -55,7 +54,7 @@ class CanvasCache:
     exits: dict[QueueName, Exits | None] = field(default_factory=dict)
     """The plugs of tasks, by the `exit` of their canvases; None for a removed task."""
     revision: int = -1
-    """That of the desired state from which `exits` were read."""
+    """The revision at which `exits` were read."""
 
 
 @dataclass(slots=True)
@@ -83,7 +82,7 @@ class LockedCanvas:
         return next((self.closed[part] for part in parts if part in self.closed), None)
 
     def closing_kind(self, path: Path) -> str | None:
-        """Return the same as one of `FROM_OUTSIDE`."""
+        """Return `closing_cause` as one of `FROM_OUTSIDE`."""
         cause = self.closing_cause(path)
         if cause is None or cause in FROM_OUTSIDE:
             return cause
@@ -98,7 +97,7 @@ class CanvasRows:
         self.database = database
         self.cache = cache or CanvasCache()
         self._locked: dict[CallId, LockedCanvas] = {}
-        self._read: dict[CallId, Canvas] = {}
+        self._read_trees: dict[CallId, Canvas] = {}
         """The trees that this transaction has read; a large batch has more than the cache."""
         self.finished = Counter[RunId]()
         """The records that were set to finished, for `run_rows.count_finished`."""
@@ -107,33 +106,33 @@ class CanvasRows:
         """Return canvases by their IDs. One from the cache may have ended."""
         cached = self.cache.trees
         selected = set(ids)
-        known = ((id_, self._read.get(id_) or cached.get(id_)) for id_ in selected)
+        known = ((id_, self._read_trees.get(id_) or cached.get(id_)) for id_ in selected)
         trees = {id_: canvas for id_, canvas in known if canvas}
         for some in chunks(sorted(selected - trees.keys())):
             rows = select(self.database, [CanvasRow.id, CanvasRow.canvas], CanvasRow.id.in_(some))
             trees |= {CallId(id_): canvas for id_, canvas in rows}
-        self._read |= trees
+        self._read_trees |= trees
         cached.update(trees)
-        for old in list(cached)[: max(0, len(cached) - _CACHED)]:
-            cached.pop(old, None)
+        for oldest in list(cached)[: max(0, len(cached) - _CACHED)]:
+            cached.pop(oldest, None)
         return trees
 
     def tree(self, id_: CallId) -> Canvas | None:
         """Return one canvas, as `trees` does."""
-        return self._read.get(id_) or self.trees([id_]).get(id_)
+        return self._read_trees.get(id_) or self.trees([id_]).get(id_)
 
     def lock(self, ids: Collection[CallId]) -> dict[CallId, LockedCanvas]:
-        """Lock these canvases and their nests; return those that exist."""
+        """Lock these canvases and their outermost ones; return those that exist."""
         trees = self.trees(id_ for id_ in ids if id_ not in self._locked)
         if trees and isinstance(self.database, DeferredWrites):
             self.database.assume_running(trees)
             self._locked |= {id_: LockedCanvas(tree) for id_, tree in trees.items()}
         elif trees:
-            self._lock_nests(trees.values())
+            self._lock_outermost(trees.values())
             self._lock_rows(trees)
         return {id_: self._locked[id_] for id_ in ids if id_ in self._locked}
 
-    def _lock_nests(self, trees: Collection[Canvas]) -> None:
+    def _lock_outermost(self, trees: Collection[Canvas]) -> None:
         if self.database.driver.lock and any(tree.nest for tree in trees):
             nests = {tree.nest or tree.id for tree in trees} - self._locked.keys()
             for some in chunks(sorted(nests)):
@@ -164,25 +163,31 @@ class CanvasRows:
     def forget(self, ids: Sequence[CallId]) -> None:
         """Delete all data of canvases except their calls; those that keep places must be locked."""
         locked = [self._locked[id_].tree for id_ in ids if id_ in self._locked]
-        if keeping := [tree.id for tree in locked if tree.keeps_place]:
-            canvas_deletion.free_places(self.database, keeping)
+        if with_places := [tree.id for tree in locked if tree.keeps_place]:
+            canvas_deletion.free_places(self.database, with_places)
         canvas_deletion.delete_canvases(self.database, ids)
         for id_ in ids:
             self._locked.pop(id_, None)
-            self._read.pop(id_, None)
+            self._read_trees.pop(id_, None)
             self.cache.trees.pop(id_, None)
 
-    def strands(self, canvas: CallId, part: Path) -> int:
-        """Return the number of strands of a part that has started."""
-        further = SQL("COALESCE(SUM(total - arrived - 1), 0)")
+    def active_branches(self, canvas: CallId, part: Path) -> int:
+        """Return how many positions of a started part wait for a step, or have failed.
+
+        That is 1 for a pipeline, and 3 for a `parallel` of four branches of which one has arrived.
+        """
+        further_branches = SQL("COALESCE(SUM(total - arrived - 1), 0)")
         where = [*inside(CanvasNodeRow, canvas, part), CanvasNodeRow.arrived < CanvasNodeRow.total]
         statement = cached_sql(
-            self.database, ("strands",), where, lambda: CanvasNodeRow.select(further).where(*where)
+            self.database,
+            ("active branches",),
+            where,
+            lambda: CanvasNodeRow.select(further_branches).where(*where),
         )
         return 1 + int(self.database.execute(*statement).fetchone()[0])
 
-    def failed_strands(self, canvas: CallId, part: Path) -> int:
-        """Return the number of strands of a part whose steps have failed or were dropped."""
+    def failed_branches(self, canvas: CallId, part: Path) -> int:
+        """Return the number of branches of a part whose steps have failed or were dropped."""
         return count(self.database, CanvasFailureRow, *inside(CanvasFailureRow, canvas, part))
 
     def has_failure(self, canvas: CallId, part: Path) -> bool:
@@ -192,11 +197,11 @@ class CanvasRows:
 
     def has_open_steps(self, canvas: CallId, part: Path = ()) -> bool:
         """Return whether a step is left to run in a part that has started."""
-        return self.open_strands(canvas, part) > 0
+        return self.running_branches(canvas, part) > 0
 
-    def open_strands(self, canvas: CallId, part: Path) -> int:
-        """Return the number of strands of a started part whose steps are left to run."""
-        return self.strands(canvas, part) - self.failed_strands(canvas, part)
+    def running_branches(self, canvas: CallId, part: Path) -> int:
+        """Return the number of active branches of a part whose steps are left to run."""
+        return self.active_branches(canvas, part) - self.failed_branches(canvas, part)
 
     def has_ended(self, canvas: CallId, part: Path) -> bool:
         """Return whether the pattern around a part has taken its outcome, or has itself ended."""
@@ -204,7 +209,10 @@ class CanvasRows:
         fields = (CanvasNodeRow.total, CanvasNodeRow.arrived)
         is_pattern = [CanvasNodeRow.canvas == canvas, CanvasNodeRow.path == pattern]
         counts = select(self.database, fields, *is_pattern)
-        if not counts or counts[0][1] >= max(1, counts[0][0]):
+        if not counts:
+            return True
+        total, arrived = counts[0]
+        if arrived >= max(1, total):
             return True
         is_slot = CanvasSlotRow.id == slot_id(canvas, part[:-1], part[-1])
         return bool(select(self.database, [CanvasSlotRow.id], is_slot))
@@ -241,10 +249,10 @@ class CanvasRows:
 
     def finish_calls(self, run_id: RunId, ids: Sequence[CallId], now: datetime) -> None:
         """Record waiting patterns or roots of one run as finished, and count them."""
-        first = [id_ for id_ in ids if str(id_) == run_id]
-        later = [id_ for id_ in ids if str(id_) != run_id]
-        close_patterns(self.database, first, CallStatus.FINISHED, now)
-        if closed := close_patterns(self.database, later, CallStatus.FINISHED, now):
+        first_of_run = [id_ for id_ in ids if str(id_) == run_id]
+        others = [id_ for id_ in ids if str(id_) != run_id]
+        close_patterns(self.database, first_of_run, CallStatus.FINISHED, now)
+        if closed := close_patterns(self.database, others, CallStatus.FINISHED, now):
             self.finished[run_id] += closed
 
 
@@ -286,7 +294,7 @@ def close_patterns(
     closed = 0
     for some in chunks(ids):
         where = [CallRow.id.in_(some), CallRow.status == CallStatus.WAITING]
-        took = (micros(now) - fn.COALESCE(CallRow.started_at, micros(now))) / 1e6
-        duration = fn.COALESCE(CallRow.duration, took)
+        elapsed = (micros(now) - fn.COALESCE(CallRow.started_at, micros(now))) / 1e6
+        duration = fn.COALESCE(CallRow.duration, elapsed)
         closed += update(database, CallRow, where, duration=duration, **outcome)
     return closed

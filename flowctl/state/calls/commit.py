@@ -6,9 +6,6 @@
 A worker repeats a commit whose answer was lost. So `won` has the outcomes that are on record, also
 by an earlier try, and `new` has those that this try wrote. A call that `track` omits gets no new
 record, but its messages are stored.
-
-The parameter `sent` has earlier messages that the broker has confirmed, which leave the outbox.
-`Finished.sent` is something else: the calls that a function has sent (`sent_calls.py`).
 """
 
 from __future__ import annotations
@@ -71,12 +68,12 @@ _call = attrgetter("call")
 _failed_canvas = attrgetter("failed_canvas")
 _launch = attrgetter("launch")
 _pointer = attrgetter("pointer")
-_sent = attrgetter("sent")
+_sent_calls = attrgetter("sent")
 _id = itemgetter(COLUMNS.index("id"))
 _place = attrgetter("place")
 _entries = attrgetter("entries")
 _STATUS = COLUMNS.index("status")
-_KNOWN = sorted(TERMINAL | {CallStatus.RETRYING, CallStatus.RUNNING})
+_KNOWN_STATUSES = sorted(TERMINAL | {CallStatus.RETRYING, CallStatus.RUNNING})
 
 
 class Recorder(Repository):
@@ -95,19 +92,19 @@ class Recorder(Repository):
         """Record outcomes with their results, events and messages, and advance their canvases.
 
         A call with an outcome keeps it, and nothing of the later one is written. Repeating a batch
-        is safe. The messages `sent` are deleted from the outbox.
+        is safe. `sent` has earlier messages that the broker has confirmed; they leave the outbox.
         """
         if self._single_statement and _may_be_one_statement(batch, sent):
-            write = partial(write_commit, batch=batch, sent=sent, cache=self._canvas_cache)
+            write = partial(write_commit, batch=batch, confirmed=sent, cache=self._canvas_cache)
             if committed := self._single_statement.attempt(write):
                 return committed
         return self._commit_in_transaction(batch, sent)
 
     @idempotent_writing
     def _commit_in_transaction(
-        self, batch: Sequence[Finished], sent: Sequence[Outgoing]
+        self, batch: Sequence[Finished], confirmed: Sequence[Outgoing]
     ) -> Committed:
-        return write_commit(self.database, batch, sent, self._canvas_cache)
+        return write_commit(self.database, batch, confirmed, self._canvas_cache)
 
     @idempotent_writing
     def begin(
@@ -142,9 +139,9 @@ def known_calls(database: Database, ids: Sequence[str]) -> dict[CallId, Known]:
     """Read records in the present transaction; see `Recorder.known_calls`."""
     is_reopened_retry = (CallRow.status == CallStatus.QUEUED) & (CallRow.attempt > 1)
     is_launched = (CallRow.status == CallStatus.WAITING) & SQL("started_at IS NOT NULL")
-    is_known = CallRow.status.in_(_KNOWN) | is_reopened_retry | is_launched
-    may_cover = SQL(f"(attempt > 1 OR status || '' = 'failed' OR NOT {IS_UNRUN})")
-    where = [CallRow.id.in_(list(ids)), is_known, may_cover]
+    is_known = CallRow.status.in_(_KNOWN_STATUSES) | is_reopened_retry | is_launched
+    prevents_run = SQL(f"(attempt > 1 OR status || '' = 'failed' OR NOT {IS_UNRUN})")
+    where = [CallRow.id.in_(list(ids)), is_known, prevents_run]
     rows = select(database, (CallRow.id, CallRow.status, CallRow.attempt, SQL(IS_UNRUN)), *where)
     unsent = load_unsent(database, [row[0] for row in rows])
     return {
@@ -158,9 +155,9 @@ def known_calls(database: Database, ids: Sequence[str]) -> dict[CallId, Known]:
     }
 
 
-def _may_be_one_statement(batch: Sequence[Finished], sent: Sequence[Outgoing]) -> bool:
+def _may_be_one_statement(batch: Sequence[Finished], confirmed: Sequence[Outgoing]) -> bool:
     """Return whether an attempt is worth its time; the commit's result does not depend on it."""
-    messages = len(sent)
+    messages = len(confirmed)
     for outcome in batch:
         if (
             outcome.sent
@@ -179,12 +176,12 @@ def _may_be_one_statement(batch: Sequence[Finished], sent: Sequence[Outgoing]) -
 def write_commit(
     database: Database,
     batch: Sequence[Finished],
-    sent: Sequence[Outgoing] = (),
+    confirmed: Sequence[Outgoing] = (),
     cache: CanvasCache | None = None,
 ) -> Committed:
     """Write a commit in the present transaction; see `Recorder.commit`."""
-    if sent:
-        forget(database, sent)
+    if confirmed:
+        forget(database, confirmed)
     if queued := _queued_calls(batch):
         close_calls(database, queued)
     if reports := list(filter(_failed_canvas, batch)):
@@ -201,10 +198,12 @@ def write_commit(
         new, won, closed = _write_outcomes(database, accepted, canvases.rows.tree)
         committed = canvases.advance(batch, new, won | repeated)
         count_finished(database, chain(map(_call, new), closed), canvases.finished.elements())
-    if storing := list(filter(_entries, batch)):
+    if with_entries := list(filter(_entries, batch)):
         recorded = set(map(id, new))
-        storing = [outcome for outcome in storing if id(outcome) in recorded or not outcome.record]
-        commit_entries(database, storing, committed)
+        with_entries = [
+            outcome for outcome in with_entries if id(outcome) in recorded or not outcome.record
+        ]
+        commit_entries(database, with_entries, committed)
     if any(map(_place, batch)):  # last, since all held calls of the network wait for it
         commit_places(database, batch, committed.won)
     return committed
@@ -215,13 +214,14 @@ def _queued_calls(batch: Sequence[Finished]) -> list[tuple[str, str]]:
     return [
         (outcome.call.run_id, outcome.call.id)
         for outcome in batch
+        # The message with which a client starts a run has no row in `queued_call`.
         if (str(outcome.call.id) != outcome.call.run_id or outcome.is_scheduled)
         and (outcome.record or outcome.call.status in TERMINAL)
     ]
 
 
 def _write_outcomes(
-    database: Database, batch: Sequence[Finished], find: canvas_links.FindCanvas
+    database: Database, batch: Sequence[Finished], find_canvas: canvas_links.FindCanvas
 ) -> tuple[list[Finished], set[CallId], list[Call]]:
     """Return the newly recorded outcomes, and the calls that won now or in a repeated commit.
 
@@ -234,18 +234,18 @@ def _write_outcomes(
             tracked.setdefault(outcome.call.id, outcome)
         else:
             untracked.append(outcome)
-    delaying = {
+    with_delays = {
         id_ for id_, outcome in tracked.items() for message in outcome.outgoing if message.delay
     }
     # If this batch is repeated, its timers may have fired meanwhile.
-    with_timers = _recorded_earlier(database, tracked, delaying)
+    timers_stored = _recorded_earlier(database, tracked, with_delays)
     rows = {
         id_: call_row(database, outcome.call, outcome.given.text, outcome.given.type)
         for id_, outcome in tracked.items()
     }
-    rule = KEEP_ROW if are_sent_canvases(batch) else OUTCOME
+    on_conflict = KEEP_ROW if are_sent_canvases(batch) else OUTCOME
     # Sorted, so that transactions lock the rows in the same order.
-    written = upsert(database, "call", WITH_INPUT, sorted(rows.values(), key=_id), rule)
+    written = upsert(database, "call", WITH_INPUT, sorted(rows.values(), key=_id), on_conflict)
     new = winners = list(tracked.values())
     if len(written) < len(tracked):
         won = written | _recorded_earlier(database, tracked, tracked.keys() - written)
@@ -253,17 +253,17 @@ def _write_outcomes(
         winners = list(tracked.values())
         new = [outcome for outcome in winners if outcome.call.id in written]
     sent_earlier = count_sent_earlier(database, new)
-    if senders := list(filter(_sent, (*new, *untracked))):
+    if senders := list(filter(_sent_calls, (*new, *untracked))):
         record_sent_calls(database, senders)
         write_events(database, started_events(senders, database.clock.now()))
     add_outputs(database, sent_earlier)
     _write_results(database, winners)
-    write_events(database, _events(database, new, rows, find))
+    write_events(database, _events(database, new, rows, find_canvas))
     outgoing = [
         (outcome.call.id, message)
         for outcome in (*winners, *untracked)
         for message in outcome.outgoing
-        if not (message.delay and outcome.call.id in with_timers)
+        if not (message.delay and outcome.call.id in timers_stored)
     ]
     if outgoing:
         put(database, outgoing, recorded={call.id for sender in senders for call in sender.sent})
@@ -275,7 +275,7 @@ def _write_outcomes(
 def _recorded_earlier(
     database: Database, outcomes: Mapping[CallId, Finished], ids: Collection[str]
 ) -> set[str]:
-    """Return those of the calls that this very batch has recorded, if its answer was lost."""
+    """Return the calls that an earlier try of this batch has recorded, whose answer was lost."""
     if not ids:
         return set()
     fields = (CallRow.id, CallRow.worker, CallRow.finished_at, CallRow.status)
@@ -334,7 +334,7 @@ def _events(
     database: Database,
     outcomes: Sequence[Finished],
     rows: Mapping[CallId, Row],
-    find: canvas_links.FindCanvas,
+    find_canvas: canvas_links.FindCanvas,
 ) -> list[Event]:
     """Return all events that follow from outcomes, given the rows of their calls.
 
@@ -344,7 +344,7 @@ def _events(
     for outcome in outcomes:
         if outcome.call.started_at is not None:
             row = rows[outcome.call.id]
-            attempts[_origin(row)].append(_attempt(outcome, row, find))
+            attempts[_origin(row)].append(_attempt(outcome, row, find_canvas))
     now = database.clock.now()
     batches = [
         Event(
@@ -361,7 +361,7 @@ def _events(
     return batches + [event for outcome in outcomes for event in outcome.events]
 
 
-def _attempt(outcome: Finished, row: Row, find: canvas_links.FindCanvas) -> Attempt:
+def _attempt(outcome: Finished, row: Row, find_canvas: canvas_links.FindCanvas) -> Attempt:
     """Return the report of a call that has started; its row has the times as microseconds."""
     call = outcome.call
     (received, started, finished) = times_of(row)
@@ -393,24 +393,26 @@ def _attempt(outcome: Finished, row: Row, find: canvas_links.FindCanvas) -> Atte
         is_caught=call.is_caught,
         is_poll=outcome.is_poll,
         is_expected=bool(call.failure and call.failure.is_expected),
-        links=_links(outcome, find) if outcome.pointer or outcome.launch or outcome.sent else (),
+        links=_links(outcome, find_canvas)
+        if outcome.pointer or outcome.launch or outcome.sent
+        else (),
         part_of=chord_of_part(outcome.entries) if outcome.entries else "",
         joins=chord_joined(outcome.entries) if outcome.entries else "",
     )
 
 
-def _links(outcome: Finished, find: canvas_links.FindCanvas) -> list[Link]:
+def _links(outcome: Finished, find_canvas: canvas_links.FindCanvas) -> list[Link]:
     """Return `Attempt.links`."""
     call = outcome.call
     separate = Counter(first.socket for first in outcome.separate_calls) if outcome.sent else {}
     links = [Link(socket, calls) for socket, calls in separate.items()]
     if outcome.launch and outcome.launch.canvas.is_returned:
-        return links + canvas_links.of_launch(call, outcome.launch.canvas, find)
+        return links + canvas_links.of_launch(call, outcome.launch.canvas, find_canvas)
     pointer = read_pointer(outcome.pointer) if outcome.pointer else None
     if call.status is CallStatus.FAILED or outcome.reraises:
-        return links + canvas_links.of_failure(call, pointer, find)
+        return links + canvas_links.of_failure(call, pointer, find_canvas)
     if call.status is CallStatus.FINISHED:
-        return links + canvas_links.of_result(call, pointer, find)
+        return links + canvas_links.of_result(call, pointer, find_canvas)
     return links
 
 

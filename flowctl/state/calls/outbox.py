@@ -6,7 +6,7 @@ checks for duplicates.
 
 The `owner` of a message is the call that sends it, or the socket of a schedule; a message that only
 returns to a queue is its own owner. Its `publisher` is the worker process that is to publish it, or
-empty. A *claim* holds the message of a long call (`call_owners.py`).
+empty.
 """
 
 from __future__ import annotations

@@ -116,7 +116,7 @@ def _has_ended_in_outer(rows: CanvasRows, canvas: LockedCanvas) -> bool:
         return False
     if (outer := rows.lock([pointer.canvas]).get(pointer.canvas)) is None:
         return False
-    has_failed = rows.failed_strands(pointer.canvas, pointer.path)
+    has_failed = rows.failed_branches(pointer.canvas, pointer.path)
     return bool(has_failed) or not outer.is_closed_at(pointer.path)
 
 
@@ -199,11 +199,11 @@ def _without_relays(calls: list[Call]) -> list[Call]:
         if relay.parent in outputs:
             outputs[relay.parent] += relay.outputs if relay.replays else relay.outputs - 1
 
-    def shown(call: Call) -> Call:
+    def in_present_form(call: Call) -> Call:
         parent = relays[call.parent].parent if call.parent in relays else call.parent
         return structs.replace(call, parent=parent, outputs=outputs[call.id])
 
-    return [shown(call) for call in calls if call.id not in relays]
+    return [in_present_form(call) for call in calls if call.id not in relays]
 
 
 # Steps without their positions
@@ -212,13 +212,13 @@ def _without_relays(calls: list[Call]) -> list[Call]:
 def with_positions(calls: Sequence[Call], find: FindCalls) -> list[Call]:
     """Return single calls with the positions of the steps among them."""
     known = {call.id: call for call in calls}
-    unplaced = list(filter(_may_lack_position, calls))
-    while parents := {call.parent for call in unplaced if call.parent} - known.keys():
+    without_position = list(filter(_may_lack_position, calls))
+    while parents := {call.parent for call in without_position if call.parent} - known.keys():
         records = find(sorted(parents))
         known |= {call.id: call for call in records}
-        unplaced = [call for call in records if not has_socket(call.socket)]
-    placed = {call.id: call for call in _with_positions(list(known.values()))}
-    return [placed[call.id] for call in calls]
+        without_position = [call for call in records if not has_socket(call.socket)]
+    with_position = {call.id: call for call in _with_positions(list(known.values()))}
+    return [with_position[call.id] for call in calls]
 
 
 def _may_lack_position(call: Call) -> bool:
@@ -228,16 +228,16 @@ def _may_lack_position(call: Call) -> bool:
 
 def _with_positions(calls: Sequence[Call]) -> list[Call]:
     """Find the positions of steps by their IDs, which are derived from them."""
-    unplaced = {call.id: call for call in filter(_may_lack_position, calls)}
-    if not any(has_socket(call.socket) for call in unplaced.values()):
+    without_position = {call.id: call for call in filter(_may_lack_position, calls)}
+    if not any(has_socket(call.socket) for call in without_position.values()):
         return list(calls)
-    parents = {call.parent for call in unplaced.values()}
+    parents = {call.parent for call in without_position.values()}
     roots = (call for call in calls if has_socket(call.socket) or not call.parent)
     pointers = {
         step: Pointer(root.id, path).text()
         for root in roots
         if root.id in parents
-        for step, path in _steps_of_root(root, unplaced)
+        for step, path in _steps_of_root(root, without_position)
     }
     return [
         structs.replace(call, canvas=pointers[call.id]) if call.id in pointers else call
@@ -245,12 +245,14 @@ def _with_positions(calls: Sequence[Call]) -> list[Call]:
     ]
 
 
-def _steps_of_root(root: Call, unplaced: dict[CallId, Call]) -> Iterator[tuple[CallId, Path]]:
+def _steps_of_root(
+    root: Call, without_position: dict[CallId, Call]
+) -> Iterator[tuple[CallId, Path]]:
     unread: list[tuple[Path, Call]] = [((), root)]
     while unread:
         path, pattern = unread.pop()
         for index in range(pattern.outputs):
-            child = unplaced.get(node_id(root.id, (*path, index)))
+            child = without_position.get(node_id(root.id, (*path, index)))
             if child and has_socket(child.socket):
                 yield child.id, (*path, index)
             elif child:
@@ -272,7 +274,7 @@ COALESCE(finished_at, at) FROM call WHERE run_id = {0}"""
 _ROWS = "SELECT call_id, queue, parent FROM queued_call WHERE run_id = {0}"
 _RETRIES = f"""SELECT object, note, at FROM event WHERE object = {{0}} AND action = 'sent again'
 AND substr(note, 1, {len(AS_NEW_CALL)}) = '{AS_NEW_CALL}'"""
-_LOST = (CallStatus.FAILED, CallStatus.CANCELLED)
+_UNSUCCESSFUL = (CallStatus.FAILED, CallStatus.CANCELLED)
 
 
 class PreviousQueues(Repository):
@@ -300,12 +302,12 @@ class PreviousQueues(Repository):
     def _note_served(self, until: datetime) -> None:
         """Add all present queues, and close the rows whose calls will get no record."""
         database = self.database
-        flows = _Flows(database)
-        rows = [(queue, micros(until), 0) for queue in sorted(flows.targets)]
+        wiring = _Wiring(database)
+        rows = [(queue, micros(until), 0) for queue in sorted(wiring.targets)]
         insert_new(database, "previous_queue", ("queue", "served_until", "drained_at"), rows)
         is_other = PreviousQueueRow.served_until != until
         update(database, PreviousQueueRow, [is_other], served_until=until)
-        for some in chunks(sorted(filter(flows.is_untracked, flows.targets))):
+        for some in chunks(sorted(filter(wiring.is_untracked, wiring.targets))):
             delete(database, QueuedCallRow, QueuedCallRow.queue.in_(some))
 
     @reading
@@ -341,7 +343,7 @@ def _served_until(database: Database) -> datetime | None:
     return noted
 
 
-class _Flows:
+class _Wiring:
     """The plugs and processors of all networks, by the present names of their queues."""
 
     def __init__(self, database: Database) -> None:
@@ -373,18 +375,18 @@ class _Flows:
 
 
 class PreviousRuns:
-    """Reads what the rows of previous runs lack, within one unit of work."""
+    """Reads what the rows of the runs of 0.6.0 lack, within one unit of work."""
 
     def __init__(self, database: Database) -> None:
         self._database = database
 
     @cached_property
-    def _until(self) -> datetime | None:
+    def _served_until(self) -> datetime | None:
         return _served_until(self._database)
 
     @cached_property
-    def _flows(self) -> _Flows:
-        return _Flows(self._database)
+    def _wiring(self) -> _Wiring:
+        return _Wiring(self._database)
 
     @cached_property
     def _names(self) -> NameHistory:
@@ -393,7 +395,7 @@ class PreviousRuns:
     @cached_property
     def _drained_at(self) -> dict[QueueName, int]:
         """When each queue was last drained, unless no message of 0.6.0 can be left in it."""
-        drained = dict.fromkeys(self._flows.targets, 0) if self._until == _NOT_NOTED else {}
+        drained = dict.fromkeys(self._wiring.targets, 0) if self._served_until == _NOT_NOTED else {}
         row = PreviousQueueRow
         fields = (row.queue, row.drained_at)
         for queue, at in select(self._database, fields, row.drained_at < row.served_until):
@@ -401,18 +403,18 @@ class PreviousRuns:
         return drained
 
     def among(self, run_ids: Sequence[RunId]) -> list[RunId]:
-        """Return the previous runs among these."""
-        if not run_ids or self._until is None:
+        """Return those of these runs that began while 0.6.0 may have run."""
+        if not run_ids or self._served_until is None:
             return []
-        looks = [(run_id,) for run_id in run_ids]
-        began: dict[RunId, int] = dict(look_up(self._database, _FIRST_RECORD, looks))
-        others = [look for look in looks if look[0] not in began]
+        run_keys = [(run_id,) for run_id in run_ids]
+        began: dict[RunId, int] = dict(look_up(self._database, _FIRST_RECORD, run_keys))
+        others = [run_key for run_key in run_keys if run_key[0] not in began]
         began |= dict(look_up(self._database, _EARLY_RECORD, others))
-        return [run_id for run_id, at in began.items() if at <= micros(self._until)]
+        return [run_id for run_id, at in began.items() if at <= micros(self._served_until)]
 
     def last_scheduled(self, socket: QueueName) -> list[RunId]:
-        """Return the last run of a schedule if it is a previous one; 0.6.0 awaited no other."""
-        if self._until is None:
+        """Return the last run of a schedule if 0.6.0 began it; 0.6.0 awaited no other."""
+        if self._served_until is None:
             return []
         where = [FireRow.socket == socket, FireRow.call_id != ""]
         order = [FireRow.due_at.desc()]
@@ -421,7 +423,9 @@ class PreviousRuns:
 
     def may_leave_rows(self, queue: QueueName) -> bool:
         """Return whether a call of a queue may have ended with its row, and without a record."""
-        return self._until == _NOT_NOTED and self._flows.is_untracked(self._names.present(queue))
+        return self._served_until == _NOT_NOTED and self._wiring.is_untracked(
+            self._names.present(queue)
+        )
 
     def count_finished(self, run_id: RunId) -> int:
         """Return the number of the finished calls of a run."""
@@ -443,13 +447,13 @@ class PreviousRuns:
     def _may_wait(self, queue: QueueName, sent_at: int) -> bool:
         """Return whether a message may be in a queue, and will get a record when it leaves."""
         is_drained = queue not in self._drained_at or self._drained_at[queue] > sent_at
-        return not (is_drained or self._flows.is_untracked(queue))
+        return not (is_drained or self._wiring.is_untracked(queue))
 
     def _socket_of(self, record: _Record) -> QueueName:
         return self._names.present(queue_of(record.network, record.socket), moment(record.at))
 
     def _presumed_steps(self, run: _StoredRun) -> Iterator[OpenCalls]:
-        """Also those of failed canvases: 0.6.0 fails them while other branches are queued."""
+        """Yield queued steps, also of failed canvases: 0.6.0 fails these at the first failure."""
         reader = OpenCanvases(self._database)
         counts = Counter[tuple[QueueName, CallId]]()
         for id_, steps in reader.steps(list(run.canvases.values())).items():
@@ -461,8 +465,10 @@ class PreviousRuns:
                 yield _queued(queue, count, id_)
 
     def _presumed_retries(self, run: _StoredRun) -> Iterator[OpenCalls]:
-        lost = [(record.id,) for record in run.records.values() if record.status in _LOST]
-        for failed, note, at in look_up(self._database, _RETRIES, lost):
+        unsuccessful = [
+            (record.id,) for record in run.records.values() if record.status in _UNSUCCESSFUL
+        ]
+        for failed, note, at in look_up(self._database, _RETRIES, unsuccessful):
             retry = note.removeprefix(AS_NEW_CALL)
             queue = self._socket_of(run.records[failed])
             if retry not in run.known and self._may_wait(queue, at):
@@ -470,18 +476,18 @@ class PreviousRuns:
 
     def _presumed_outputs(self, run: _StoredRun, sender: _Record, missing: int) -> list[OpenCalls]:
         socket = self._socket_of(sender)
-        if exit_ := self._flows.exit_of_canvas(socket):
+        if exit_ := self._wiring.exit_of_canvas(socket):
             return self._presumed_report(run, sender, exit_)
         if sender.id in run.canvases or node_id(sender.id, (0,)) in run.known:
             return self._presumed_report(run, sender, socket)
-        plugs = self._flows.plugs[socket]
+        plugs = self._wiring.plugs[socket]
         if sender.status == CallStatus.FINISHED:
             plugs = [plug for plug in plugs if plug.spec.kind is not PlugKind.ERROR]
         used = {output.plug for output in run.outputs[sender.id]}
         with_rows = {sent.queue for sent in run.rows[sender.id]}
         unused = [plug for plug in plugs if plug.name not in used and plug.queue not in with_rows]
         # Outputs for these stay missing, so a plug with one output counts as done.
-        if any(self._flows.is_untracked(plug.queue) for plug in plugs):
+        if any(self._wiring.is_untracked(plug.queue) for plug in plugs):
             plugs = unused
         ordered = dict.fromkeys(plug.queue for plug in (*unused, *plugs))
         queues = [queue for queue in ordered if self._may_wait(queue, sender.at)]
@@ -491,7 +497,7 @@ class PreviousRuns:
 
     def _presumed_report(self, run: _StoredRun, root: _Record, exit_: QueueName) -> list[OpenCalls]:
         """Return the message that brings the outcome of a canvas to its exit, if one is missing."""
-        plugs = self._flows.plugs[exit_]
+        plugs = self._wiring.plugs[exit_]
         exits = {exit_, *(plug.queue for plug in plugs)}
         has_row = any(sent.queue in exits for sent in run.rows[root.id])
         has_record = any(map(_is_outcome, run.outputs[root.id]))
@@ -515,7 +521,7 @@ class _Record(NamedTuple):
     replays: str
     canvas: str
     at: int
-    """That of its end, if it has ended."""
+    """The time of its end, or else of its record."""
 
 
 class _StoredRun:

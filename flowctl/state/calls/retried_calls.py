@@ -1,8 +1,7 @@
 """Reopens the records of failed and purged calls before their messages are sent back.
 
 A failure is retried in one of two ways. Either its own message returns, and the same record becomes
-`queued` again. Or a new call in the same run names it in `replays`, and the failed record stays. An
-*unrun* call is one that ended without a worker (`unrun_calls.py`).
+`queued` again. Or a new call in the same run names it in `replays`, and the failed record stays.
 """
 
 from __future__ import annotations

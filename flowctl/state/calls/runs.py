@@ -41,7 +41,8 @@ from flowctl.state.db.traffic_tables import (
     STEP_MARK,
 )
 
-_Looks = Sequence[tuple[str]]
+_RunKeys = Sequence[tuple[str]]
+"""IDs of runs, as the parameters of `look_up`."""
 
 _FIRST_CALL = "SELECT id, status FROM call WHERE id = {0} AND run_id = id"
 # With MIN, Postgres uses the index although all calls may belong to one run.
@@ -70,7 +71,7 @@ _UNRECORDED = f"""SELECT COUNT(*), MIN(call_id), run_id, queue, cleans_up,
 FROM queued_call WHERE run_id = {{0}} AND {_HAS_NO_RECORD} GROUP BY 3, 4, 5, 6, 7"""
 _QUEUED = f"""SELECT call_id, queue, parent, cleans_up FROM queued_call
 WHERE run_id = {{0}} AND {_HAS_NO_RECORD} ORDER BY call_id LIMIT {{1}}"""
-_LOST = f"""SELECT run_id, id, network, socket, status, substr(error, 1, 20), finished_at,
+_UNSUCCESSFUL = f"""SELECT run_id, id, network, socket, status, substr(error, 1, 20), finished_at,
 canvas FROM call
 WHERE run_id = {{0}} AND {IS_UNFINISHED} AND status IN ('failed', 'cancelled')
 AND substr(error, 1, {len(SKIPPED.type) + 1}) <> '{SKIPPED.type}:'"""
@@ -102,18 +103,18 @@ SELECT run_id FROM (
 ) AS candidate
 WHERE (SELECT 1 FROM queued_call WHERE run_id = candidate.run_id LIMIT 1) IS NOT NULL
 OR (SELECT 1 FROM call WHERE run_id = candidate.run_id AND {IS_OPEN_CALL} LIMIT 1) IS NOT NULL"""
-_ALL = 2**62
+_NO_LIMIT = 2**62
 FEW_OPEN_CALLS = 1000
 """Below this number, the open runs of a schedule are found from the open calls of all runs."""
 
-_OF_HELD: dict[str, RunStatus] = {
+_STATUS_OF_HELD: dict[str, RunStatus] = {
     HoldReason.APPROVAL: RunStatus.APPROVAL,
     HoldReason.RETRY: RunStatus.RETRYING,
     "running": RunStatus.RUNNING,
 }
 
 
-class _Lost(NamedTuple):
+class _Unsuccessful(NamedTuple):
     """A call that has failed or was cancelled."""
 
     run_id: RunId
@@ -132,6 +133,18 @@ class _Lost(NamedTuple):
         return is_in_caught_part(self.canvas) and not self.error.startswith(f"{REMOVED}:")
 
 
+class _SentCalls(NamedTuple):
+    """Calls without a record that wait alike: a row of `_UNRECORDED`."""
+
+    calls: int
+    example: CallId
+    run_id: RunId
+    queue: QueueName
+    cleans_up: bool = False
+    held_for: str | None = None
+    has_timer: bool = False
+
+
 class Runs(Repository):
     """The open work of runs, and the numbers of their calls."""
 
@@ -142,15 +155,15 @@ class Runs(Repository):
     def states(self, run_ids: Iterable[str]) -> dict[RunId, RunState]:
         """Return the states of those runs that have a record or an open call, at one moment.
 
-        So a run that a client has sent has none until a worker has received its first call.
+        So a run that a client has sent has no state until a worker has received its first call.
         """
-        looks = [(run_id,) for run_id in sorted(set(run_ids))]
-        if not looks:
+        run_keys = [(run_id,) for run_id in sorted(set(run_ids))]
+        if not run_keys:
             return {}
         try:
-            states = self._read(looks)
+            states = self._read(run_keys)
         except StateDenied:  # an account that may only call
-            return self._read_visible(looks)
+            return self._read_visible(run_keys)
         return {run_id: self._with_failed_compositions(state) for run_id, state in states.items()}
 
     def _with_failed_compositions(self, state: RunState) -> RunState:
@@ -164,33 +177,33 @@ class Runs(Repository):
         return failed_before(self.database, calls)
 
     @snapshot
-    def _read(self, looks: _Looks) -> dict[RunId, RunState]:
+    def _read(self, run_keys: _RunKeys) -> dict[RunId, RunState]:
         reader = _StateReader(self.database)
-        reader.add_recorded(looks)
-        reader.add_unrecorded(looks)
-        reader.add_lost(looks)
-        reader.add_finished(looks)
+        reader.add_recorded(run_keys)
+        reader.add_unrecorded(run_keys)
+        reader.add_unsuccessful(run_keys)
+        reader.add_finished(run_keys)
         reader.add_previous()
-        return {run_id: reader.state_of(run_id) for run_id in reader.numbers}
+        return {run_id: reader.state_of(run_id) for run_id in reader.counts}
 
     @reading
-    def _read_visible(self, looks: _Looks) -> dict[RunId, RunState]:
+    def _read_visible(self, run_keys: _RunKeys) -> dict[RunId, RunState]:
         by_run = defaultdict[RunId, list[Row]](list)
-        for run_id, *record in look_up(self.database, _VISIBLE, looks):
+        for run_id, *record in look_up(self.database, _VISIBLE, run_keys):
             by_run[run_id].append(tuple(record))
         return {run_id: _visible_state(run_id, records) for run_id, records in by_run.items()}
 
     @reading
     def unrecorded(self, run_id: str, limit: int = 0) -> list[SentCall]:
         """Return the calls that were sent in a run and have no record yet: some, or all."""
-        rows = look_up(self.database, _QUEUED, [(run_id, limit or _ALL)])
+        rows = look_up(self.database, _QUEUED, [(run_id, limit or _NO_LIMIT)])
         previous = PreviousRuns(self.database)
         sent = (SentCall(*row) for row in rows)
         return [call for call in sent if not previous.may_leave_rows(call.queue)]
 
     @reading
     def statuses(self, calls: Iterable[Call]) -> dict[str, RunStatus]:
-        """Return where the open ones of these calls are, except those that wait for their steps."""
+        """Return the statuses of the open calls among these, unless they wait for their steps."""
         open_calls = {
             call.id: call
             for call in calls
@@ -213,10 +226,10 @@ class Runs(Repository):
         With `newest`, the search may end after this number of its runs.
         """
         # The views of a store that is limited to networks would read whole tables.
-        look = (socket, newest or _ALL, FEW_OPEN_CALLS)
-        rows = look_up(self.database.unlimited, _OPEN_SCHEDULED, [look])
-        last = PreviousRuns(self.database).last_scheduled(socket)
-        return [*dict.fromkeys([*(run_id for (run_id,) in rows), *last])]
+        parameters = (socket, newest or _NO_LIMIT, FEW_OPEN_CALLS)
+        rows = look_up(self.database.unlimited, _OPEN_SCHEDULED, [parameters])
+        of_previous_release = PreviousRuns(self.database).last_scheduled(socket)
+        return [*dict.fromkeys([*(run_id for (run_id,) in rows), *of_previous_release])]
 
     def expect(self, messages: Iterable[Outgoing]) -> None:
         """Count messages in their runs before they are published without the outbox."""
@@ -245,41 +258,40 @@ class _StateReader:
     def __init__(self, database: Database) -> None:
         self._database = database
         self._previous = PreviousRuns(database)
-        self.numbers = defaultdict[RunId, Counter[str]](Counter)
-        """For each run that was found, the numbers of its `RunState` by their names."""
+        self.counts = defaultdict[RunId, Counter[str]](Counter)
+        """For each run that was found, the counts of its `RunState` by their field names."""
         self._waits = defaultdict[RunId, list[OpenCalls]](list)
         self._awaited = defaultdict[RunId, list[CallId]](list)
         self._failed_with_step: set[RunId] = set()
 
-    def add_finished(self, looks: _Looks) -> None:
-        """Count the finished calls; after the others, as it searches the runs that have none."""
-        for run_id, status in look_up(self._database, _FIRST_CALL, looks):
-            self.numbers[run_id]["finished"] += status == CallStatus.FINISHED
-        others = [look for look in looks if look[0] not in self.numbers]
+    def add_finished(self, run_keys: _RunKeys) -> None:
+        """Count the finished calls. Call it after the other counts: it searches the runs left."""
+        for run_id, status in look_up(self._database, _FIRST_CALL, run_keys):
+            self.counts[run_id]["finished"] += status == CallStatus.FINISHED
+        others = [run_key for run_key in run_keys if run_key[0] not in self.counts]
         for (run_id,) in look_up(self._database, _ANY_CALL, others):
             if run_id:
-                self.numbers[run_id] = Counter()
-        known = [(run_id,) for run_id in self.numbers]
+                self.counts[run_id] = Counter()
+        known = [(run_id,) for run_id in self.counts]
         for run_id, calls in look_up(self._database, _FINISHED, known):
-            self.numbers[run_id]["finished"] += calls
+            self.counts[run_id]["finished"] += calls
 
     def add_previous(self) -> None:
-        """Correct the runs in which 0.6.0 may have taken part; last."""
-        for run_id in self._previous.among(list(self.numbers)):
-            self.numbers[run_id]["finished"] = self._previous.count_finished(run_id)
+        """Correct the runs in which 0.6.0 may have taken part. Call it last."""
+        for run_id in self._previous.among(list(self.counts)):
+            self.counts[run_id]["finished"] = self._previous.count_finished(run_id)
             presumed = self._previous.presumed_calls(run_id)
-            ordinary = (False, None, False)  # no clean-up, not held, not delayed
             self._add_sent(
-                [(calls.count, calls.call, run_id, calls.queue, *ordinary) for calls in presumed]
+                [_SentCalls(calls.count, calls.call, run_id, calls.queue) for calls in presumed]
             )
 
-    def add_recorded(self, looks: _Looks) -> None:
-        for row in look_up(self._database, _RECORDED, looks):
+    def add_recorded(self, run_keys: _RunKeys) -> None:
+        for row in look_up(self._database, _RECORDED, run_keys):
             count, call_id, run_id, network, socket, recorded, *marks = row
             is_composition, is_decided, is_sent_by_task, held_for, has_timer = marks
-            numbers = self.numbers[run_id]
+            counts = self.counts[run_id]
             if is_composition:
-                numbers["compositions"] += count
+                counts["compositions"] += count
                 continue
             status = refine(OF_OPEN_RECORD[CallStatus(recorded)], held_for, has_timer=has_timer)
             if is_decided:  # it stays held until the scheduler releases it
@@ -295,23 +307,26 @@ class _StateReader:
             )
             self._waits[run_id].append(calls)
 
-    def add_unrecorded(self, looks: _Looks) -> None:
-        rows = look_up(self._database, _UNRECORDED, looks)
-        sent = [row for row in rows if not self._previous.may_leave_rows(row[3])]
-        for count, _, run_id, *_ in sent:
-            self.numbers[run_id]["unrecorded"] += count
+    def add_unrecorded(self, run_keys: _RunKeys) -> None:
+        rows = look_up(self._database, _UNRECORDED, run_keys)
+        sent = [
+            row
+            for row in map(_SentCalls._make, rows)
+            if not self._previous.may_leave_rows(row.queue)
+        ]
+        for calls in sent:
+            self.counts[calls.run_id]["unrecorded"] += calls.calls
         self._add_sent(sent)
 
-    def _add_sent(self, rows: Sequence[Row]) -> None:
-        """Add calls without a record, given as rows of `_UNRECORDED`."""
+    def _add_sent(self, rows: Sequence[_SentCalls]) -> None:
         cancelled = self._find_cancelled(
             Cancellable(call_id, Recipient(network_of(queue)), run_id, cleans_up=bool(cleans_up))
             for _, call_id, run_id, queue, cleans_up, *_ in rows
         )
         for count, call_id, run_id, queue, _, held_for, has_timer in rows:
-            numbers = self.numbers[run_id]
-            if call_id in cancelled:  # as are all calls for which it stands
-                numbers["cancelled"] += count
+            counts = self.counts[run_id]
+            if call_id in cancelled:  # then so are the other calls of the row
+                counts["cancelled"] += count
                 continue
             status = refine(RunStatus.QUEUED, held_for, has_timer=has_timer)
             calls = OpenCalls(
@@ -319,53 +334,55 @@ class _StateReader:
             )
             self._waits[run_id].append(calls)
 
-    def add_lost(self, looks: _Looks) -> None:
-        lost = [_Lost(*row) for row in look_up(self._database, _LOST, looks)]
-        ids = [(call.id,) for call in lost]
+    def add_unsuccessful(self, run_keys: _RunKeys) -> None:
+        unsuccessful = [
+            _Unsuccessful(*row) for row in look_up(self._database, _UNSUCCESSFUL, run_keys)
+        ]
+        ids = [(call.id,) for call in unsuccessful]
         retries = set(look_up(self._database, _RETRIES, ids))
         events = look_up(self._database, _EVENTS, ids)
         # A retry that is queued, untracked or deleted has no record, but the failure has an event.
         sent_again = {call_id for call_id, action, _ in events if action != AWAITED}
         # The event has the time at which its call ended, so that of an earlier failure is ignored.
         awaited_ends = {(call_id, at) for call_id, action, at in events if action == AWAITED}
-        awaited = [call for call in lost if (call.id, call.finished_at) in awaited_ends]
+        awaited = [call for call in unsuccessful if (call.id, call.finished_at) in awaited_ends]
         cancelled = self._find_cancelled(Cancellable(call.id) for call in awaited)
         for call in awaited:
             if call.id not in cancelled:
                 self._awaited[call.run_id].append(call.id)
-        for call in lost:
+        for call in unsuccessful:
             if call.id not in sent_again and (call.id, call.run_id) not in retries:
-                self._count_lost(call)
+                self._count_unsuccessful(call)
 
-    def _count_lost(self, call: _Lost) -> None:
-        numbers = self.numbers[call.run_id]
+    def _count_unsuccessful(self, call: _Unsuccessful) -> None:
+        counts = self.counts[call.run_id]
         fails_with_step = call.error.startswith(STEP_MARK)
         if call.is_caught:
-            numbers["caught"] += has_socket(call.socket) and not fails_with_step
+            counts["caught"] += has_socket(call.socket) and not fails_with_step
         elif fails_with_step:
             self._failed_with_step.add(call.run_id)
         elif call.status == CallStatus.FAILED:
-            numbers["failed"] += 1
+            counts["failed"] += 1
         elif call.error.startswith(f"{OMITTED}:"):
-            numbers["omitted"] += 1
+            counts["omitted"] += 1
         elif call.error or has_socket(call.socket):  # else it is a pattern around such a call
-            numbers["cancelled"] += 1
+            counts["cancelled"] += 1
 
     def _find_cancelled(self, calls: Iterable[Cancellable]) -> set[str]:
         return find_cancelled_scopes(self._database, calls, confirmed=True)
 
     def state_of(self, run_id: RunId) -> RunState:
-        numbers = self.numbers[run_id]
+        counts = self.counts[run_id]
         state = RunState(
             id=run_id,
-            finished=numbers["finished"],
-            failed=numbers["failed"],
-            cancelled=numbers["cancelled"],
-            omitted=numbers["omitted"],
-            caught=numbers["caught"],
+            finished=counts["finished"],
+            failed=counts["failed"],
+            cancelled=counts["cancelled"],
+            omitted=counts["omitted"],
+            caught=counts["caught"],
             waits=tuple(sorted(self._waits[run_id], key=lambda calls: (calls.queue, calls.call))),
-            compositions=numbers["compositions"],
-            unrecorded=numbers["unrecorded"],
+            compositions=counts["compositions"],
+            unrecorded=counts["unrecorded"],
             awaited=tuple(sorted(self._awaited[run_id])),
         )
         if run_id in self._failed_with_step and state.status is RunStatus.DONE:
@@ -376,13 +393,13 @@ class _StateReader:
 def refine(status: RunStatus, held_for: str | None, *, has_timer: bool) -> RunStatus:
     """Return the status of open calls whose messages may be held or delayed."""
     if held_for and status is not RunStatus.RUNNING:
-        return _OF_HELD.get(held_for, RunStatus.HELD)
+        return _STATUS_OF_HELD.get(held_for, RunStatus.HELD)
     return RunStatus.DELAYED if has_timer and status is RunStatus.QUEUED else status
 
 
 def _broken_compositions(records: Sequence[Row]) -> set[CallId]:
     """Return the calls that ended without a result, and whose outputs include unstarted steps."""
-    ids = {record[0] for record in records}
+    ids = {call_id for call_id, *_ in records}
     return {
         call_id
         for call_id, _, socket, status, _, fails_with_step, *_ in records
@@ -395,7 +412,7 @@ def _visible_state(run_id: RunId, records: Sequence[Row]) -> RunState:
     """Return a run as a caller sees it; what its calls have sent to other sockets stays open."""
     statuses = Counter[CallStatus]()
     waits = []
-    hidden = 0
+    unseen_outputs = 0
     caught = 0
     broken = _broken_compositions(records)
     for call_id, network, socket, recorded, outputs, fails_with_step, parent, canvas in records:
@@ -405,16 +422,18 @@ def _visible_state(run_id: RunId, records: Sequence[Row]) -> RunState:
         else:
             statuses[status] += 1
         if call_id not in broken:
-            hidden += outputs
+            unseen_outputs += outputs
         if parent and parent not in broken:
-            hidden -= 1
+            unseen_outputs -= 1
         queue = queue_of(network, socket)
         if status not in TERMINAL:
             waits.append(
                 OpenCalls(status=OF_OPEN_RECORD[status], queue=queue, count=1, call=call_id)
             )
-    if hidden > 0:
-        unseen = OpenCalls(status=RunStatus.UNKNOWN, queue=NO_QUEUE, count=hidden, call=CallId(""))
+    if unseen_outputs > 0:
+        unseen = OpenCalls(
+            status=RunStatus.UNKNOWN, queue=NO_QUEUE, count=unseen_outputs, call=CallId("")
+        )
         waits.append(unseen)
     return RunState(
         id=run_id,

@@ -81,35 +81,41 @@ class UnrunCalls(Repository):
         # Nearly all have no record, and peewee is slow with long lists.
         ids = [(unrun.message.id,) for unrun in calls]
         recorded: _SendTimes = dict(look_up(self.database, _SENT_AT, ids))
-        by_id = _one_per_call(self._without_copies(calls, recorded), recorded)
-        queued = [unrun.message for unrun in by_id.values() if may_have_row(unrun.message)]
+        unrun_by_id = _one_per_call(self._without_duplicates(calls, recorded), recorded)
+        queued = [unrun.message for unrun in unrun_by_id.values() if may_have_row(unrun.message)]
         close_calls(self.database, [(message.run_id, message.id) for message in queued])
-        by_id |= self._as_lost_starts(list(by_id.values()))
-        ended, earlier = self._sort(by_id, by_id.keys() & recorded)
-        self._forget_gone([by_id[id_] for id_ in ended])
-        joined = find_answered(self.database, sorted(Joins(self.database).find_fired(ended)))
+        unrun_by_id |= self._as_lost_starts(list(unrun_by_id.values()))
+        ended, corrected = self._ending_and_corrected(unrun_by_id, unrun_by_id.keys() & recorded)
+        self._forget_in_outbox([unrun_by_id[id_] for id_ in ended])
+        join_inputs = find_answered(self.database, sorted(Joins(self.database).find_fired(ended)))
         now = self.database.clock.now()
-        outcomes = [outcome(by_id[id_], now, joined.get(id_) or ()) for id_ in ended]
+        outcomes = [outcome(unrun_by_id[id_], now, join_inputs.get(id_) or ()) for id_ in ended]
         batch = [finished for finished, _ in outcomes]
         # Only the reason changes: what follows from the end was sent with the earlier one.
-        renewed = [_alone(outcome(by_id[id_], now)[0]) for id_ in earlier]
-        committed = write_commit(self.database, [*batch, *renewed])
+        corrections = [
+            _without_consequences(outcome(unrun_by_id[id_], now)[0]) for id_ in corrected
+        ]
+        committed = write_commit(self.database, [*batch, *corrections])
         outgoing = _outgoing(batch, committed)
         arrivals = [arrival for _, arrival in outcomes if arrival]
         inputs = Joins(self.database).arrive(arrivals) if arrivals else {}
         # A worker runs a complete gather when it receives the last value.
-        last = [
+        completing = [
             Outgoing(
-                queue=by_id[CallId(arrival.call.parent)].destination.queue,
+                queue=unrun_by_id[CallId(arrival.call.parent)].destination.queue,
                 message=arrival.slot.message,
             )
             for arrival in arrivals
             if inputs[arrival.call.id]
         ]
-        joined_ids = {sent.message.id for sent in last}
-        put(self.database, [(sent.message.parent, sent) for sent in last], recorded=joined_ids)
-        answers = [(by_id[finished.call.id].message, _answer(finished)) for finished in batch]
-        return Consequences([*outgoing, *last], [*answers, *committed.answers])
+        completing_ids = {sent.message.id for sent in completing}
+        put(
+            self.database,
+            [(sent.message.parent, sent) for sent in completing],
+            recorded=completing_ids,
+        )
+        answers = [(unrun_by_id[finished.call.id].message, _answer(finished)) for finished in batch]
+        return Consequences([*outgoing, *completing], [*answers, *committed.answers])
 
     @writing
     def end_values(
@@ -127,8 +133,13 @@ class UnrunCalls(Repository):
     @writing
     def give_up(self, ends: Mapping[CallId, Aftermath]) -> None:
         """Write what follows from failed calls that a user deletes."""
-        put(self.database, [(id_, sent) for id_, after in ends.items() for sent in after.outgoing])
-        write_omissions(self.database, [call for after in ends.values() for call in after.records])
+        put(
+            self.database,
+            [(id_, sent) for id_, aftermath in ends.items() for sent in aftermath.outgoing],
+        )
+        write_omissions(
+            self.database, [call for aftermath in ends.values() for call in aftermath.records]
+        )
 
     @reading
     def stalled_canvases(self) -> list[CallId]:
@@ -142,7 +153,9 @@ class UnrunCalls(Repository):
         canvases.end_stalled(canvas)
         count_finished(self.database, (), canvases.finished.elements())
 
-    def _without_copies(self, calls: Sequence[UnrunCall], recorded: _SendTimes) -> list[UnrunCall]:
+    def _without_duplicates(
+        self, calls: Sequence[UnrunCall], recorded: _SendTimes
+    ) -> list[UnrunCall]:
         """Omit the messages whose calls continue without them, because they are held or leased."""
         gone = {(unrun.message.id,) for unrun in calls if unrun.failure.type in _LEFT_QUEUE}
         held = set(look_up(self.database, _HELD_ATTEMPTS, sorted(gone)))
@@ -151,25 +164,25 @@ class UnrunCalls(Repository):
         if leased:
             leased &= {id_ for (id_,) in self.database.rows(attended_ids(self.database))}
 
-        def is_copy(unrun: UnrunCall) -> bool:
+        def is_duplicate(unrun: UnrunCall) -> bool:
             message = unrun.message
             is_leased = message.id in leased and not unrun.awaits_backoff
             return is_leased or (message.id, message.attempt) in held
 
-        return [unrun for unrun in calls if not is_copy(unrun)]
+        return [unrun for unrun in calls if not is_duplicate(unrun)]
 
     def _as_lost_starts(self, calls: Sequence[UnrunCall]) -> dict[CallId, UnrunCall]:
-        """Return the expired calls that have started with `at_most_once`; their failures say so."""
+        """Return the expired calls that have started with `at_most_once`, with `LOST_START`."""
         expired = [unrun for unrun in calls if unrun.failure.type in BROKER_REASONS]
-        looks = [(unrun.message.id, unrun.message.attempt) for unrun in expired]
-        started = {id_ for (id_,) in look_up(self.database, _STARTED, looks)}
+        attempts = [(unrun.message.id, unrun.message.attempt) for unrun in expired]
+        started = {id_ for (id_,) in look_up(self.database, _STARTED, attempts)}
         return {
             unrun.message.id: structs.replace(unrun, failure=LOST_START)
             for unrun in expired
             if unrun.message.id in started
         }
 
-    def _forget_gone(self, calls: Sequence[UnrunCall]) -> None:
+    def _forget_in_outbox(self, calls: Sequence[UnrunCall]) -> None:
         """Delete purged and expired messages from the outbox, where a dead sender leaves them."""
         gone = [
             Outgoing(queue=unrun.destination.queue, message=unrun.message)
@@ -179,10 +192,10 @@ class UnrunCalls(Repository):
         if gone:
             forget(self.database, gone)
 
-    def _sort(
+    def _ending_and_corrected(
         self, calls: dict[CallId, UnrunCall], recorded: set[CallId]
     ) -> tuple[list[CallId], list[CallId]]:
-        """Return the calls that end now, and those cancelled unrun for another reason."""
+        """Return the calls that end now, and the cancelled calls that only get a new reason."""
         chosen = CallRow.id.in_(sorted(recorded))
         records = load(self.database, Call, CallRow, chosen, order=(CallRow.id,), locked=True)
         records = self._with_decided_as_queued(records)
@@ -200,7 +213,7 @@ class UnrunCalls(Repository):
         return not CanvasRows(self.database).has_failure(step.canvas, step.path)
 
     def _with_decided_as_queued(self, records: Sequence[Call]) -> list[Call]:
-        """Return records; that of an approval stays `waiting` until a worker has its decision."""
+        """Return the records, with decided approvals as `queued`; they are stored as `waiting`."""
         waiting = [record.id for record in records if record.status is CallStatus.WAITING]
         decided = released_ids(self.database, waiting)
         return [
@@ -212,7 +225,7 @@ class UnrunCalls(Repository):
 def _one_per_call(calls: Sequence[UnrunCall], recorded: _SendTimes) -> dict[CallId, UnrunCall]:
     """Choose among the messages of each call: its last attempt, in the send that counts.
 
-    That is the first send of a key since its record: any earlier one is taken for outdated.
+    That is the first send of a key since its record: an earlier send counts as outdated.
     """
 
     def precedence(unrun: UnrunCall) -> tuple[int, bool, int]:
@@ -235,7 +248,7 @@ def _outgoing(batch: Sequence[Finished], committed: Committed) -> list[Outgoing]
     ]
 
 
-def _alone(finished: Finished) -> Finished:
+def _without_consequences(finished: Finished) -> Finished:
     """Return an outcome that sends nothing and advances no canvas."""
     return structs.replace(finished, outgoing=(), sent=(), pointer="")
 

@@ -1,8 +1,8 @@
 """The SQL conditions that the rights of many tables share; their functions are in `accounts/`.
 
-A *limited* account has rights in some networks only. A *caller* is a limited account that may only
-call some sockets. A *person* is any account except those of agents and schedulers. Records keep the
-names of their time, so a name counts only within its *period* (`accounts/account_names.py`).
+An account may be limited to some networks, and a caller also to calling some sockets. The
+conditions for persons hold for all accounts except those of agents and schedulers. Records keep the
+names of their time, so a name counts only within a period (`accounts/account_names.py`).
 """
 
 from __future__ import annotations

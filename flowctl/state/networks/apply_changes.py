@@ -198,7 +198,7 @@ def request_processor(database: Database, network: str, name: str, desired: Desi
 
     If it stands for a network, its copies with the same requested status follow.
     """
-    for copy in _followers(database, network, name):
+    for copy in _copies_with_same_status(database, network, name):
         request_processor(database, network, copy, desired)
     update(
         database,
@@ -230,11 +230,14 @@ def _standbys(database: Database, network: str, name: str) -> list[str]:
     return [deployment for _, deployment, status in successors if status is Desired.PAUSED]
 
 
-def _followers(database: Database, network: str, user: str) -> list[str]:
+def _copies_with_same_status(database: Database, network: str, user: str) -> list[str]:
     """Return the copies that a processor stands for, if their requested status is the same."""
     fields = (ProcessorRow.name, ProcessorRow.spec, ProcessorRow.requested_status)
     users = select(database, fields[1:], *exactly(ProcessorRow, network=network, name=user))
-    if not users or not users[0][0].network:
+    if not users:
+        return []
+    user_spec, user_status = users[0]
+    if not user_spec.network:
         return []
     # The text also occurs in other keys, such as labels.
     is_likely = ProcessorRow.spec.cast("TEXT").contains(f'"user":"{user}"')
@@ -243,7 +246,7 @@ def _followers(database: Database, network: str, user: str) -> list[str]:
         for name, spec, status in select(
             database, fields, *exactly(ProcessorRow, network=network), is_likely
         )
-        if spec.original and spec.original.user == user and status is users[0][1]
+        if spec.original and spec.original.user == user and status is user_status
     ]
 
 

@@ -1,9 +1,8 @@
 """What a change of sockets and plugs does, in its transaction, to the calls that await them.
 
 Values wait in the table `slot`, and `gathering` counts them (`calls/gathers.py`). The key of a
-gather begins with its plug and a colon. A count whose key ends with `/` is that of a join which
-pairs the values of one *fork*, a call that sends to several of its arguments. An *absence* is a row
-without an argument: that branch has sent no value (`model/calls/tickets.py`).
+gather begins with its plug and a colon. The key of the join of a fork ends with `/`. An absence is
+a row without an argument (`model/calls/tickets.py`).
 """
 
 from __future__ import annotations

@@ -2,8 +2,7 @@
 
 Changes increase two revisions. The revision of the cluster wakes the daemons, and the revision of
 the network makes an older plan fail (`expect`). A `receipt` does the same for one processor; None
-skips these checks. *Copies* are the processors of a network that is used as a processor
-(`embedded_networks.py`).
+skips these checks.
 """
 
 from __future__ import annotations

@@ -195,7 +195,7 @@ def _runs_with_dead_letters(letters: DeadLetterSockets, network: str, period: Pe
 def awaits_dropped_steps() -> Any:
     """Return the condition that a call is a cancelled canvas whose steps have not all come back.
 
-    The last of them continues what waits for the canvas. This counts as `CanvasRows.strands` does.
+    The last of them continues what waits for the canvas. It counts like `active_branches`.
     """
     node = CanvasNodeRow
     further = node.select(fn.COALESCE(fn.SUM(node.total - node.arrived - 1), 0))

@@ -240,7 +240,7 @@ class _Records:
         """Return the numbers of the network, computed as for the present."""
         reading = FlowMeter(
             topology=topology,
-            paces=self.control.store.traffic.calls.pace(
+            paces=self.control.store.traffic.rates.pace(
                 self.former, self.since, self.moment, batched=batched_sockets(topology)
             ),
             depths=self.depths,

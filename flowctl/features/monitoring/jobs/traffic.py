@@ -122,8 +122,8 @@ class TrafficMeter:
     ) -> list[tuple[str, Traffic]]:
         """Remove and return what was counted, with values that entered joins without a call."""
         if any(plug.spec.argument or plug.spec.gather for plug in model.plugs):
-            calls = self._control.store.traffic.calls
-            for network, socket, plug, number in calls.count_joined(since - _COMMIT, now - _COMMIT):
+            rates = self._control.store.traffic.rates
+            for network, socket, plug, number in rates.count_joined(since - _COMMIT, now - _COMMIT):
                 self._inputs[network, socket, plug, 0].taken += number
         inputs = self._inputs
         self._inputs = defaultdict(Traffic)

@@ -29,15 +29,15 @@ _SHORTEST = timedelta(milliseconds=100)
 
 def read(control: Control, topology: Topology, now: datetime, span: timedelta) -> list[InputRate]:
     """Return the calls that ended within a span before now."""
-    calls = control.store.traffic.calls
+    rates = control.store.traffic.rates
     network = topology.network.name
     since = now - span
-    cut = calls.start_of_newest(network, since, MOST_READ)
+    cut = rates.start_of_newest(network, since, MOST_READ)
     if cut is None:
-        return calls.pace(network, since, batched=batched_sockets(topology))
+        return rates.pace(network, since, batched=batched_sockets(topology))
     if sampled := list(_from_samples(control, topology, now, span)):
         return sampled
-    newest = calls.pace(network, since, received_since=cut, batched=batched_sockets(topology))
+    newest = rates.pace(network, since, received_since=cut, batched=batched_sockets(topology))
     if cut <= since:
         return newest
     factor = span / max(now - cut, _SHORTEST)

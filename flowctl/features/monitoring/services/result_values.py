@@ -62,7 +62,7 @@ def _values(
 ) -> Iterator[tuple[datetime, str, str, object]]:
     """Yield the time, the way, the socket and the value of the latest results and emitted data."""
     with suppress(StateDenied):
-        results = control.store.traffic.calls.short_results(network, processor, since, _CALLS)
+        results = control.store.traffic.rates.short_results(network, processor, since, _CALLS)
         for at, socket, body in results:
             yield at, "returned", socket, _decode(body)
         for at, note in control.store.events.emitted(network, processor, since, _CALLS):
