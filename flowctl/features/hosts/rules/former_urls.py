@@ -28,7 +28,8 @@ def describe(
         yield f"try: point {former[0]} at {address} in DNS; no client then needs a change"
         yield f"or: {edit}"
     else:
-        yield f"warning: {clients} miss a new primary: their URLs name only {', '.join(former)}"
+        names = ", ".join(former)
+        yield f"warning: {clients} cannot follow a failover: their URLs name only {names}"
         yield f"try: {edit}"
 
 
