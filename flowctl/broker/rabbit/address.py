@@ -7,7 +7,7 @@ import ssl
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
-from urllib.parse import parse_qsl, urlencode
+from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import pika
 
@@ -88,9 +88,11 @@ def parameters_of(url: str, name: str) -> pika.URLParameters:
     place, _, query = url.partition("?")
     options = parse_qsl(query, keep_blank_values=True)
     tls = {_TLS[option]: value for option, value in options if option in _TLS}
+    has_own_context = bool(tls) and place.lower().startswith("amqps:")
     parameters = _parse_url(
         place,
         [pair for pair in options if pair[0] not in _TLS and pair not in (_BY_NETWORK, _BY_SOCKET)],
+        has_own_context=has_own_context,
     )
     parameters.connection_attempts = 1
     parameters.retry_delay = 0
@@ -104,20 +106,27 @@ def parameters_of(url: str, name: str) -> pika.URLParameters:
     parameters.blocked_connection_timeout = 300
     parameters.client_properties = {"connection_name": name, "product": "flowctl"}
     parameters.tcp_options = {"TCP_KEEPIDLE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
-    if parameters.ssl_options is not None:
-        if tls:
-            parameters.ssl_options = pika.SSLOptions(_context(place, tls), tls.get("name"))
-        if parameters.ssl_options.server_hostname is None:
-            parameters.ssl_options.server_hostname = parameters.host
+    if has_own_context or (tls and parameters.ssl_options is not None):
+        parameters.ssl_options = pika.SSLOptions(_context(place, tls), tls.get("name"))
+    if parameters.ssl_options is not None and parameters.ssl_options.server_hostname is None:
+        parameters.ssl_options.server_hostname = parameters.host
     return parameters
 
 
-def _parse_url(place: str, options: list[tuple[str, str]]) -> pika.URLParameters:
+def _parse_url(
+    place: str, options: list[tuple[str, str]], *, has_own_context: bool
+) -> pika.URLParameters:
     """Parse with pika; an invalid option is named without its value, which may be a secret."""
     try:
-        return pika.URLParameters(f"{place}?{urlencode(options)}")
+        if not has_own_context:
+            return pika.URLParameters(f"{place}?{urlencode(options)}")
+        # For `amqps`, pika would load all authorities of the system, for each connection and node.
+        parameters = pika.URLParameters(f"amqp:{place.partition(':')[2]}?{urlencode(options)}")
+        parameters.port = urlsplit(place).port or parameters.DEFAULT_SSL_PORT
     except _UNUSABLE:
         wrong = next((option for option in options if not _is_usable(option)), None)
+    else:
+        return parameters
     what = f'the option "{wrong[0]}"' if wrong else "it"
     raise Misconfigured(f'broker "{redact(place)}": {what} cannot be used')
 

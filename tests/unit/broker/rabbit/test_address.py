@@ -34,6 +34,18 @@ def test_a_url_over_tls_checks_the_name_of_the_host() -> None:
     assert parameters.ssl_options.context.check_hostname
 
 
+@pytest.mark.parametrize(("host", "port"), [("mq", 5671), ("mq:5672", 5672)])
+def test_a_private_authority_spares_the_time_to_load_those_of_the_system(
+    host: str, port: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delattr(ssl.SSLContext, "load_default_certs")
+    authority = Authority(tmp_path / "ca").certificate
+    parameters = parameters_of(f"amqps://{host}/?cacertfile={authority}", "n")
+    assert parameters.port == port
+    assert parameters.ssl_options is not None
+    assert parameters.ssl_options.server_hostname == "mq"
+
+
 @pytest.mark.parametrize(
     "url", [f"amqp://me:{SECRET}@host:port/", f"amqp://me:{SECRET}@host/?heartbeat=x"]
 )
