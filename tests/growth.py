@@ -67,7 +67,7 @@ async def watch(screen: Screen, afternoon: Afternoon, rounds: int, seconds: int)
     """Go through all views again and again; look at each for some seconds, a reading a second."""
     for word in VIEWS * rounds:
         screen.main_screen.command_line.run(word)
-        await screen.until(lambda word=word: screen.main_screen.view.word == word, word)  # type: ignore[misc]
+        await screen.until(lambda word=word: screen.main_screen.view.view_name == word, word)  # type: ignore[misc]
         await screen.ready()
         for _ in range(seconds):
             afternoon.go_on()

@@ -30,7 +30,7 @@ from flowctl.tui.core.input_history import InputHistory
 from flowctl.tui.core.keymap import Keymap
 from flowctl.tui.core.messages import Notice
 from flowctl.tui.core.view import View
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.main_screen import MainScreen
 from flowctl.tui.registry import registry
 from flowctl.tui.views import VIEWS
@@ -117,7 +117,7 @@ class Cockpit(App[None], inherit_bindings=False):
         self.shell = options.shell
         left_out = _LOCAL if self.is_remote else frozenset()
         self.views: dict[str, type[View]] = {
-            view.word: view for view in VIEWS if view.word not in left_out
+            view.view_name: view for view in VIEWS if view.view_name not in left_out
         }
         self.folder = Path(settings.paths.config).parent
         """The folder with the user's own settings."""
@@ -165,8 +165,8 @@ class Cockpit(App[None], inherit_bindings=False):
             Denied: another person uses it in a browser, or it shows a report.
         """
         if self.is_remote:
-            place = "report" if self.options.report else "browser"
-            raise Denied(f"{what}: not available in a {place}", remedy="use flowctl in a shell")
+            medium = "report" if self.options.report else "browser"
+            raise Denied(f"{what}: not available in a {medium}", remedy="use flowctl in a shell")
 
     @property
     def guard(self) -> str:
@@ -233,7 +233,7 @@ class Cockpit(App[None], inherit_bindings=False):
 
     def get_default_screen(self) -> MainScreen:
         """Return the main screen with the first view."""
-        return MainScreen(self, ViewPlace(VIEWS[0].word), tour=self.options.tour)
+        return MainScreen(self, ViewLocation(VIEWS[0].view_name), tour=self.options.tour)
 
     def on_load(self) -> None:
         """Restore the terminal on SIGTERM, too."""

@@ -3,8 +3,8 @@
 It knows neither kinds of objects nor keys: it looks up a key in the registry of actions and calls
 the action's handler with the view or with one of its own parts.
 
-The *parts* are the objects that run actions in any view, such as `Navigation`. A *panel* is a box
-over the view; while it or the prompt is open, it gets the keys.
+Objects such as `Navigation` and `CommandLine` run the actions that work in any view. While a
+`Panel` (a box over the view) or the prompt is open, it gets the keys.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ from flowctl.tui.core.scale_staging import ScaleStaging
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.typeahead import TypeAhead
 from flowctl.tui.core.view import View
-from flowctl.tui.core.view_history import History, ViewPlace
+from flowctl.tui.core.view_history import History, ViewLocation
 from flowctl.tui.widgets.canvas import Bar, Canvas
 from flowctl.tui.widgets.panels import Dialog, Panel
 from flowctl.tui.widgets.prompt import Prompt, Question
@@ -67,12 +67,12 @@ class MainScreen(Screen[None], inherit_bindings=False):
     #offers { layer: over; position: absolute; display: none; }
     """
 
-    _before_panel: Notice | None = None
+    _notice_before_panel: Notice | None = None
     """The message that was shown when the panel opened; only newer ones may cover the panel."""
     lasting: Notice | None = None
     """Shown whenever there is no recent message."""
 
-    def __init__(self, cockpit: Application, first: ViewPlace, *, tour: bool = False) -> None:
+    def __init__(self, cockpit: Application, first: ViewLocation, *, tour: bool = False) -> None:
         super().__init__()
         self.cockpit = cockpit
         use_partial_compositor(self)
@@ -113,8 +113,8 @@ class MainScreen(Screen[None], inherit_bindings=False):
         self.prompt, self.offers = Prompt(), Canvas(id="offers")
         self.message.over = self.offers.over = "bar"
         self._header: list[list[header.Label]] = []
-        self._box: Panel | None = None
-        self.network, self._full = "", False
+        self._last_panel: Panel | None = None
+        self.network, self._hides_bars = "", False
         self.notices: list[Notice] = []
         self._view: View | None = None
         self.tour = Tour(self) if tour else None
@@ -206,8 +206,8 @@ class MainScreen(Screen[None], inherit_bindings=False):
 
     def reset(self) -> None:
         """Discard all state of the former cluster."""
-        word = "" if self.view.needs else self.view.word
-        self.history = History(ViewPlace(word or next(iter(self.cockpit.views))))
+        view_name = "" if self.view.needs_object else self.view.view_name
+        self.history = History(ViewLocation(view_name or next(iter(self.cockpit.views))))
         self.stage.take()
         self.drafts = self._drafts()
         self.trial_runner.cancel()
@@ -241,8 +241,8 @@ class MainScreen(Screen[None], inherit_bindings=False):
     def _hints(self) -> list[tuple[str, str]]:
         view = self.view
         target = self.view.target()
-        useless = {"quit" if self.history.can_go_back else "back", f"look.{view.word}"}
-        useless.add(f"view.{view.word}")
+        useless = {"quit" if self.history.can_go_back else "back", f"look.{view.view_name}"}
+        useless.add(f"view.{view.view_name}")
         useless |= self.cockpit.denied
         if "pick" not in view.scopes:
             useless |= {"beside", "look.open", "look.describe"}
@@ -255,7 +255,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
             first=view.first_hints,
         )
 
-    def _all_copies(self) -> str:
+    def _environment_label(self) -> str:
         """Return the selected environment as the header shows it; empty for production."""
         environment = self.cockpit.settings.environment_name
         return environment and f"environment {environment}"
@@ -266,8 +266,8 @@ class MainScreen(Screen[None], inherit_bindings=False):
         trail = self.history.trail
         words = self.words
         return header.State(
-            trail=[place.crumb_in(words) for place in trail],
-            network=self.network or self._all_copies(),
+            trail=[location.crumb_in(words) for location in trail],
+            network=self.network or self._environment_label(),
             noun=words.network,
             tabs=tabs(cockpit, self.active(), trail[0].view),
             readonly=cockpit.readonly,
@@ -290,7 +290,9 @@ class MainScreen(Screen[None], inherit_bindings=False):
             or bars.recent(self.notices, now)
             or self.lasting
         )
-        covered = self.offers.display or (self.panel is not None and notice is self._before_panel)
+        covered = self.offers.display or (
+            self.panel is not None and notice is self._notice_before_panel
+        )
         lines = bars.message_lines(notice, width - 4) if notice and not covered else []
         bars_below = 1 + (len(self.tour.lines) if self.tour is not None else 0)
         self.message.show_at(2, height - bars_below - len(lines), lines)
@@ -316,7 +318,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
     @property
     def scopes(self) -> frozenset[str]:
         """The scopes whose keys are active."""
-        return frozenset({"global", *self.view.active_scopes, self.view.word})
+        return frozenset({"global", *self.view.active_scopes, self.view.view_name})
 
     def active(self) -> list[Action]:
         """Return the actions that are available now."""
@@ -359,8 +361,8 @@ class MainScreen(Screen[None], inherit_bindings=False):
         if action is not None:
             self.run(action)
             return
-        known = [action for action in self.cockpit.registry if key in keymap.of(action)]
-        self.show_message(no_use(key, known, self.scopes, target, self.words), Tone.WARN)
+        actions_of_key = [action for action in self.cockpit.registry if key in keymap.of(action)]
+        self.show_message(no_use(key, actions_of_key, self.scopes, target, self.words), Tone.WARN)
 
     def run(self, action: Action) -> None:
         """Run an action on the selection."""
@@ -415,7 +417,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
     def _show_offers(self) -> None:
         """Show the completions above the prompt; restore the bottom bar when the prompt closes."""
         if self.prompt.question is None:
-            self.bottom.styles.display = "none" if self._full else "block"
+            self.bottom.styles.display = "none" if self._hides_bars else "block"
         lines = self.prompt.offer_lines(8) if self.prompt.offers else []
         self.offers.show_at(1, self.size.height - 1 - len(lines), lines)
         self._paint_message()
@@ -423,14 +425,14 @@ class MainScreen(Screen[None], inherit_bindings=False):
     @property
     def panel(self) -> Panel | None:
         """The open panel."""
-        return self._box if self._box is not None and self._box.open else None
+        return self._last_panel if self._last_panel is not None and self._last_panel.open else None
 
     def open_panel(self, panel: Panel) -> None:
         """Open a panel; an open one is closed first."""
         if self.panel is not None:
             self.panel.close()
-        self._box = panel
-        self._before_panel = bars.recent(self.notices, self.now())
+        self._last_panel = panel
+        self._notice_before_panel = bars.recent(self.notices, self.now())
         self._paint_message()
         self.mount(panel)
         panel.place(self.size)
@@ -473,9 +475,9 @@ class MainScreen(Screen[None], inherit_bindings=False):
 
     def do_full(self) -> None:
         """Hide or show the bars."""
-        self._full = not self._full
+        self._hides_bars = not self._hides_bars
         for bar in (self.top, self.bottom):
-            bar.styles.display = "none" if self._full else "block"
+            bar.styles.display = "none" if self._hides_bars else "block"
 
 
 def name_of(event: events.Key) -> str:

@@ -1,8 +1,8 @@
 """Builds the registry: the actions of all views, lists, texts and drafts, and of single views.
 
 The arguments of an `Action` are its ID, its default keys, its description, its section of the help,
-its scope, and the kinds of objects that it applies to; `core/actions.py` defines them. Users name
-the IDs in `keymap.toml`. Each view adds its own actions with its method `actions`.
+its scope, and the kinds of objects that it applies to. Users name the IDs in `keymap.toml`. Each
+view adds its own actions with its method `actions`.
 """
 
 from __future__ import annotations
@@ -605,7 +605,7 @@ CHOOSING = (
 
 def _keys_of(view: type[View]) -> tuple[str, ...]:
     """Return the keys that open a view: the number of its tab, then its own key."""
-    number = str(TABS.index(view.word) + 1) if view.word in TABS else ""
+    number = str(TABS.index(view.view_name) + 1) if view.view_name in TABS else ""
     return tuple(key for key in (number, view.key) if key)
 
 
@@ -615,7 +615,7 @@ def registry() -> Registry:
     actions.add(*EVERYWHERE, *LISTS, *OBJECTS, *TEXTS, *dashboard.ACTIONS, *CHANGES, *CHOOSING)
     for view in VIEWS:
         if (keys := _keys_of(view)) or view is Alerts:
-            actions.add(switch(f"view.{view.word}", keys, view.words, view.word))
+            actions.add(switch(f"view.{view.view_name}", keys, view.summary, view.view_name))
         actions.add(*view.actions())
         if view is Graph:
             actions.add(*DRAFTING)

@@ -24,7 +24,7 @@ from pathlib import Path
 import psutil
 
 from flowctl.services.control import Control
-from flowctl.tui.core.view_history import History, ViewPlace
+from flowctl.tui.core.view_history import History, ViewLocation
 from tests.bench.cockpit import Terminal, filled_home, stir
 from tests.growth import VIEWS, Afternoon, count_objects, hire, watch
 from tests.screen import Screen, home, shop
@@ -80,7 +80,7 @@ def report(hours: float) -> None:
 
 def print_usage(screen: Screen, afternoon: Afternoon) -> None:
     """Print what is held now, but for where one was: that has a bound."""
-    screen.main_screen.history = History(ViewPlace("overview"))
+    screen.main_screen.history = History(ViewLocation("overview"))
     objects, memory = sum(count_objects().values()), psutil.Process().memory_info()
     print(
         f"after {afternoon.seconds:6,} readings: {objects:,} objects, {sys.getallocatedblocks():,} blocks,"

@@ -13,7 +13,7 @@ from flowctl.model.networks.nodes import ProcessorType
 from flowctl.services.editing import library
 from flowctl.services.networks import recipes
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from tests import screen
 from tests.editors import confirm_draft
 from tests.screen import Home, Screen
@@ -129,7 +129,7 @@ def test_another_network_is_used_as_a_processor(home: Home) -> None:
 
     async def play(shown: Screen) -> None:
         await open_graph(shown)
-        shown.main_screen.navigation.go(ViewPlace("graph", Target("network", "shop")))
+        shown.main_screen.navigation.go(ViewLocation("graph", Target("network", "shop")))
         await shown.until_shows("parse")
         await shown.ready()
         await shown.press("A")

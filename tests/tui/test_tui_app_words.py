@@ -35,7 +35,7 @@ async def open_view(screen: Screen, view: str) -> None:
 def test_only_recipes_have_their_words_in_descriptions() -> None:
     for action in registry():
         assert not RECIPE_WORD.search(action.description(OF_APPS))
-        assert action.description(OF_RECIPES) == action.words
+        assert action.description(OF_RECIPES) == action.summary
 
 
 def test_description_of_a_plugin_is_unchanged() -> None:

@@ -13,7 +13,7 @@ from flowctl.tui.core.bars import bottom, hints, message_lines
 from flowctl.tui.core.header import State, Tab
 from flowctl.tui.core.messages import Notice
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.registry import registry
 from tests.stores import NOON
 
@@ -104,6 +104,6 @@ def test_the_repair_is_the_first_hint_and_none_destroys(target: Target, first: t
 
 
 def test_the_user_of_an_app_reads_app() -> None:
-    crumb = ViewPlace("graph", Target("network", "ingest")).crumb_in(OF_APPS)
+    crumb = ViewLocation("graph", Target("network", "ingest")).crumb_in(OF_APPS)
     state = replace(STATE, trail=(crumb,), noun=OF_APPS.network)
     assert render(120, state)[0].startswith(" flowctl  all apps ▸ app ingest graph")

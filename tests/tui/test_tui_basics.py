@@ -31,10 +31,10 @@ def test_escape_goes_back_and_never_offers_to_quit(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("~")
         await screen.pilot.click(offset=(screen.lines()[1].index("Queues"), 1))
-        await screen.until(lambda: screen.main_screen.view.word == "queues", "the clicked tab")
+        await screen.until(lambda: screen.main_screen.view.view_name == "queues", "the clicked tab")
         for word in ("networks", "overview", "overview"):
             await screen.press("escape")
-            assert (screen.main_screen.view.word, screen.main_screen.panel) == (word, None)
+            assert (screen.main_screen.view.view_name, screen.main_screen.panel) == (word, None)
         assert screen.message == "this is the first view; q quits"
         assert screen.lines()[-1].endswith("? help  q quit")
 
@@ -79,7 +79,7 @@ def test_former_names_of_views_and_actions_work(home: Home) -> None:
         ):
             await screen.press(key)
             await screen.ready()
-            assert screen.main_screen.view.word == word
+            assert screen.main_screen.view.view_name == word
             assert word != "networks" or screen.content()[0].split() == ["NAME"]
 
     home.play(play)

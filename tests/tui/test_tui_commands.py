@@ -9,16 +9,16 @@ from flowctl.services.cluster import processors
 from flowctl.tui.commands.commands import (
     ChangeCommand,
     CockpitCommand,
+    CommandNames,
     Look,
     Open,
     Shell,
-    Words,
     complete,
     parse,
 )
 from tests.screen import Home, Screen
 
-WORDS = Words(
+WORDS = CommandNames(
     views={"queues": "queues", "processors": "processors", "flows": "flows", "networks": "flows"},
     looks=frozenset({"describe"}),
     verbs={
@@ -107,7 +107,7 @@ def test_a_command_opens_a_view_with_its_filter(home: Home) -> None:
         await screen.type(":queues /mail ready>=0")
         await screen.press("enter")
         await screen.until_shows("of 8 queues")
-        assert screen.main_screen.view.word == "queues"
+        assert screen.main_screen.view.view_name == "queues"
         assert "/mail ready>=0" in screen.heading
         assert all("mail" in line for line in screen.content()[1:4])
 

@@ -38,7 +38,7 @@ async def enter(screen: Screen, line: str) -> None:
 
 async def output_again(screen: Screen, expected: str) -> None:
     """Wait until the output is shown that the command had when it ran."""
-    await screen.until(lambda: screen.main_screen.view.word == "output", "the output")
+    await screen.until(lambda: screen.main_screen.view.view_name == "output", "the output")
     await screen.until_shows(expected)
 
 
@@ -50,7 +50,9 @@ def test_navigating_back_never_reruns_a_command(home: Home) -> None:
         (call,) = screen.main_screen.view.reading.value
         for _ in range(2):
             await screen.press("[")
-            await screen.until(lambda: screen.main_screen.view.word == "overview", "the overview")
+            await screen.until(
+                lambda: screen.main_screen.view.view_name == "overview", "the overview"
+            )
             await screen.press("]")
             await output_again(screen, call)
         for keys in (["`", "`"], ["6", "["], ["6", "`"]):

@@ -172,7 +172,7 @@ def test_all_clusters_are_listed_and_an_unreachable_one_blocks_no_other(named: H
         assert "Connection refused" in row("dead")
         await screen.until(lambda: screen.main_screen.view.target(), "a row under the cursor")
         await screen.press("j", "enter")
-        await screen.until(lambda: screen.main_screen.view.word == "overview", "its overview")
+        await screen.until(lambda: screen.main_screen.view.view_name == "overview", "its overview")
         await screen.until_shows("! prod")
         await screen.until_shows("mill/first")
 

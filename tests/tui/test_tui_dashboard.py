@@ -13,16 +13,16 @@ from flowctl.model.states import CallStatus
 from flowctl.output.render.basics.lines import line
 from flowctl.services.queues import queues
 from flowctl.tui.core.dashboard import Dashboard, Sheet, Tile, columns
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from tests import stores
 from tests.screen import Home, Screen
 
 
 class Three(Dashboard):
-    word = "three"
+    view_name = "three"
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
         self.set_tiles(*map(self.numbers, ("one", "two", "six")))
 
     def numbers(self, name: str) -> Tile:
@@ -36,7 +36,7 @@ class Three(Dashboard):
 @pytest.mark.slow
 def test_focus_tabs_and_enlarging(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        view = Three(ViewPlace("three"))
+        view = Three(ViewLocation("three"))
         screen.main_screen.mount_view(view)
         await screen.until_shows("two 0 in 56")
         assert "one 0 in 36" in screen.text
@@ -62,7 +62,7 @@ def test_focus_tabs_and_enlarging(home: Home) -> None:
 @pytest.mark.slow
 def test_no_scroll_bar_remains_when_a_panel_shrinks_with_its_content(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        view = Three(ViewPlace("three"))
+        view = Three(ViewLocation("three"))
         view.set_tiles(
             *(Tile(name, Sheet(lambda _w, h: [line(f"{h} high")] * h)) for name in "abc")
         )

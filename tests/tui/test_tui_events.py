@@ -65,11 +65,11 @@ def test_events_are_filtered_and_lead_to_their_object(busy: Home) -> None:
         assert "of" in screen.heading
         await screen.type("/enrich")
         await screen.press("enter", "enter")
-        await screen.until(lambda: screen.main_screen.view.word == "describe", "the object")
+        await screen.until(lambda: screen.main_screen.view.view_name == "describe", "the object")
         await screen.until_shows("adds prices")
         assert "processor orders/enrich" in screen.lines()[0]
         await screen.press("escape")
-        await screen.until(lambda: screen.main_screen.view.word == "events", "back")
+        await screen.until(lambda: screen.main_screen.view.view_name == "events", "back")
 
     busy.play(play, size=(120, 24))
 
@@ -80,7 +80,7 @@ def test_events_of_one_object(busy: Home) -> None:
 
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run(":events processor/orders/enrich")
-        await screen.until(lambda: screen.main_screen.view.word == "events", "the view")
+        await screen.until(lambda: screen.main_screen.view.view_name == "events", "the view")
         await screen.until(lambda: feed(screen).grid.rows, "events")
         assert {row.document["object"] for row in feed(screen).grid.rows} == {"enrich"}
 
@@ -90,7 +90,7 @@ def test_events_of_one_object(busy: Home) -> None:
 async def at_history(screen: Screen) -> None:
     await at_events(screen)
     await screen.press("tab")
-    await screen.until(lambda: screen.main_screen.view.word == "history", "the journal")
+    await screen.until(lambda: screen.main_screen.view.view_name == "history", "the journal")
     await screen.until(lambda: feed(screen).grid.rows, "changes")
 
 
@@ -106,11 +106,11 @@ def test_journal_shows_user_change_and_command(busy: Home) -> None:
         await screen.until_shows("copied: flowctl scale orders/enrich=4")
         await screen.press("enter")
         await screen.until_shows("flowctl scale orders/enrich=4")
-        assert screen.main_screen.view.word == "describe"
+        assert screen.main_screen.view.view_name == "describe"
         await screen.press("escape")
-        await screen.until(lambda: screen.main_screen.view.word == "history", "back")
+        await screen.until(lambda: screen.main_screen.view.view_name == "history", "back")
         await screen.press("tab")
-        await screen.until(lambda: screen.main_screen.view.word == "events", "the other feed")
+        await screen.until(lambda: screen.main_screen.view.view_name == "events", "the other feed")
 
     busy.play(play, size=(120, 24))
 

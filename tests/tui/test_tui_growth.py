@@ -8,7 +8,7 @@ from itertools import pairwise
 import pytest
 
 from flowctl.tui.core import view_history
-from flowctl.tui.core.view_history import History, ViewPlace
+from flowctl.tui.core.view_history import History, ViewLocation
 from tests.growth import Afternoon, count_objects, growth_by_type, hire, watch
 from tests.screen import Home, Screen
 
@@ -39,7 +39,7 @@ def test_memory_does_not_grow_over_time(home: Home) -> None:
         for rounds in (1, 4, 4):
             await watch(screen, afternoon, rounds, SECONDS)
             # The history has a limit, which the next test checks.
-            screen.main_screen.history = History(ViewPlace("overview"))
+            screen.main_screen.history = History(ViewLocation("overview"))
             counted.append(count_objects())
 
     home.play(play, size=(80, 24))
@@ -48,14 +48,14 @@ def test_memory_does_not_grow_over_time(home: Home) -> None:
 
 
 def test_navigation_history_is_bounded() -> None:
-    history = History(ViewPlace("overview"))
-    for number in range(3 * view_history.MOST):
-        history.go(ViewPlace("queues", filter=str(number)), inside=False)
-    assert history.here.place.filter == str(3 * view_history.MOST - 1)
+    history = History(ViewLocation("overview"))
+    for number in range(3 * view_history.MAX_VISITS):
+        history.go(ViewLocation("queues", filter=str(number)), inside=False)
+    assert history.here.location.filter == str(3 * view_history.MAX_VISITS - 1)
     last = history.last()
     assert last is not None
-    assert last.place.filter == str(3 * view_history.MOST - 2)
+    assert last.location.filter == str(3 * view_history.MAX_VISITS - 2)
     back = 0
     while history.step(-1):
         back += 1
-    assert back == view_history.MOST - 2
+    assert back == view_history.MAX_VISITS - 2

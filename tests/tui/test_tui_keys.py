@@ -23,11 +23,11 @@ def changes(action: Action) -> bool:
 
 
 @pytest.mark.parametrize("preset", keymap.PRESETS)
-@pytest.mark.parametrize("view", VIEWS, ids=lambda view: view.word)
+@pytest.mark.parametrize("view", VIEWS, ids=lambda view: view.view_name)
 def test_no_key_has_two_bindings(preset: str, view: type) -> None:
     keys = keymap.load(REGISTRY, None, preset)
     for kind in KINDS_AND_NONE:
-        scopes = frozenset({"global", *view.scopes, view.word})
+        scopes = frozenset({"global", *view.scopes, view.view_name})
         taken: dict[str, Action] = {}
         for action in REGISTRY.active(scopes, kind):
             for key in keys.of(action):
@@ -79,12 +79,12 @@ def test_handler_has_its_receiver_in_every_view_where_it_is_active(home: Home) -
     async def play(screen: Screen) -> None:
         parts = [type(part) for part in (screen.main_screen, *screen.main_screen.parts)]
         for view in VIEWS:
-            scopes = {"global", view.word, *view.scopes, *(["draft"] if view is Graph else [])}
+            scopes = {"global", view.view_name, *view.scopes, *(["draft"] if view is Graph else [])}
             for action in REGISTRY:
                 if action.handler is not None and action.scope in scopes:
                     receiver = action.handler.receiver
                     found = [kind for kind in (view, *parts) if issubclass(kind, receiver)]
-                    assert len(found) == 1, f"{action.id} in {view.word}"
+                    assert len(found) == 1, f"{action.id} in {view.view_name}"
 
     home.play(play)
 

@@ -167,7 +167,7 @@ def test_destructive_action_requires_typing_the_name(home: Home) -> None:
 def test_history_goes_back_forward_and_to_the_last(home: Home) -> None:
     async def play(screen: Screen) -> None:
         def word() -> str:
-            return screen.main_screen.view.word
+            return screen.main_screen.view.view_name
 
         await screen.press("^", "6")
         assert word() == "queues"
@@ -223,7 +223,7 @@ def test_dialogs_open_scroll_and_close(home: Home) -> None:
         await screen.press("semicolon")
         await screen.type("processors")
         await screen.press("down", "up", "enter")
-        await screen.until(lambda: screen.main_screen.view.word == "processors", "the view")
+        await screen.until(lambda: screen.main_screen.view.view_name == "processors", "the view")
         await screen.press("0")
         await screen.type("sockets")
         await screen.press("enter")
@@ -373,7 +373,7 @@ def test_the_mouse_may_be_used(home: Home) -> None:
         await screen.pilot.click(offset=(5, 5))
         assert here(screen) == "shop/parse"
         await screen.pilot.double_click(offset=(5, 6))
-        await screen.until(lambda: screen.main_screen.view.word == "workers", "it opened")
+        await screen.until(lambda: screen.main_screen.view.view_name == "workers", "it opened")
 
     home.play(play)
 

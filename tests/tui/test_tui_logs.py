@@ -80,7 +80,7 @@ def test_a_line_of_a_task_has_one_level_and_leads_to_its_run(home: Home) -> None
         assert "> parse.do [run bbbbbbbbbbbb] hello" in screen.text
         await screen.press("enter", "down", "enter")
         await screen.until_shows("run aaaaaaaaaaaa")
-        assert screen.main_screen.view.word == "trace"
+        assert screen.main_screen.view.view_name == "trace"
 
     home.play(play)
 

@@ -19,13 +19,13 @@ def test_menu_leads_to_every_view_and_to_dead_letters(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_menu(screen)
         for view in screen.main_screen.cockpit.views.values():
-            assert view.needs or view.words.split()[0] in screen.text, view.word
+            assert view.needs_object or view.summary.split()[0] in screen.text, view.view_name
         await screen.type("schedules")
         await screen.press("enter")
-        await screen.until(lambda: screen.main_screen.view.word == "schedules", "the view")
+        await screen.until(lambda: screen.main_screen.view.view_name == "schedules", "the view")
         await at_menu(screen, "dead letters")
         await screen.press("enter")
-        await screen.until(lambda: screen.main_screen.view.word == "queues", "the queues")
+        await screen.until(lambda: screen.main_screen.view.view_name == "queues", "the queues")
         await screen.until_shows("/role=dead ready>0")
 
     home.play(play, size=(120, 50))
@@ -96,6 +96,6 @@ def test_tabs_fit_the_smallest_screen_and_are_numbered_in_order(home: Home) -> N
         ]  # fmt: skip
         for key, word in keys.items():
             await screen.type(key)
-            await screen.until(lambda word=word: screen.main_screen.view.word == word, word)
+            await screen.until(lambda word=word: screen.main_screen.view.view_name == word, word)
 
     home.play(play, size=(80, 24))

@@ -48,9 +48,9 @@ def test_clicking_a_bar_item_runs_its_action(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         await click(screen, "describe", line=-1 % 30)
-        await screen.until(lambda: screen.main_screen.view.word == "describe", "the sheet")
+        await screen.until(lambda: screen.main_screen.view.view_name == "describe", "the sheet")
         await click(screen, "processors", line=0)
-        await screen.until(lambda: screen.main_screen.view.word == "processors", "the way out")
+        await screen.until(lambda: screen.main_screen.view.view_name == "processors", "the way out")
         await screen.until_shows("6 processors")
         await click(screen, "+ -", line=29)
         await screen.until_shows("4→5")
@@ -75,7 +75,7 @@ def test_dialogs_capture_clicks(busy: Home) -> None:
         await screen.press("0")
         await screen.until_shows("type to search")
         await click(screen, "7  hosts")
-        await screen.until(lambda: screen.main_screen.view.word == "hosts", "the hosts")
+        await screen.until(lambda: screen.main_screen.view.view_name == "hosts", "the hosts")
         await screen.until_shows("3 hosts")
 
     busy.play(play, size=(120, 40))

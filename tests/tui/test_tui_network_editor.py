@@ -16,7 +16,7 @@ from flowctl.services.networks import recipes
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.commands.helping import filter_options
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from tests import screen
 from tests.editors import confirm_draft, save_in_editor
 from tests.screen import Home, Screen
@@ -426,7 +426,7 @@ def test_every_setting_is_changed_in_a_form(home: Home) -> None:
 def test_added_object_is_shown_from_within_a_processor_too(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
-        inside = ViewPlace("graph", Target("processor", "parse", "shop"))
+        inside = ViewLocation("graph", Target("processor", "parse", "shop"))
         shown.main_screen.navigation.go(inside, inside=True)
         await shown.until_shows("as sockets within 1 plug of parse")
         await add(shown, "tax", TOTAL)

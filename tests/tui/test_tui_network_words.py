@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.tui.commands.commands import ChangeCommand, Shell, Words, parse
+from flowctl.tui.commands.commands import ChangeCommand, CommandNames, Shell, parse
 
 BOTH = frozenset({"processor", "network"})
-WORDS = Words(
+WORDS = CommandNames(
     views={},
     looks=frozenset(),
     verbs={"stop": BOTH, "start": frozenset({"network"})},

@@ -71,7 +71,7 @@ def test_lost_database_is_reported_and_stale_data_is_not_acted_on(home: Home) ->
             await screen.until_shows("changes are disabled")
             assert [staged.text for staged in screen.main_screen.stage.all()] == ["2→3"]
         await screen.press("~")
-        await screen.until(lambda: screen.main_screen.view.word == "networks", "another view")
+        await screen.until(lambda: screen.main_screen.view.view_name == "networks", "another view")
         line.store.lost = False
         screen.main_screen.view.read_again()
         await screen.until(lambda: screen.main_screen.view.link() is Link.CONNECTED, "it is back")
@@ -224,7 +224,7 @@ def test_change_during_an_outage_reports_its_outcome(home: Home) -> None:
 def test_change_outcome_is_reported_as_far_as_known(
     error: FlowError, whole: bool, expected: str
 ) -> None:
-    assert confirmation.failure(error, whole=whole) == expected
+    assert confirmation.failure(error, is_atomic=whole) == expected
 
 
 @pytest.mark.slow

@@ -41,7 +41,7 @@ def test_the_network_is_shown_as_it_was_and_esc_returns(home: Home) -> None:
         await screen.until_shows("mail")
         await screen.press("escape")
         await screen.until_gone(" ago")
-        assert screen.main_screen.view.word == "graph"
+        assert screen.main_screen.view.view_name == "graph"
         assert "mail" not in screen.text
 
     home.play(play, size=(120, 40))
@@ -71,7 +71,7 @@ def test_nothing_can_be_changed_in_the_past(home: Home) -> None:
         await screen.until_shows("read-only mode: changes are disabled")
         assert processors.find(home.control, "shop/parse").spec.concurrency == 2
         await screen.press("escape")
-        await screen.until(lambda: screen.main_screen.view.word == "graph", "the live graph")
+        await screen.until(lambda: screen.main_screen.view.view_name == "graph", "the live graph")
         assert "read-only" not in screen.lines()[0]
         await screen.press("+", "enter")
         await screen.until_shows("shop/parse scaled to concurrency 3")
@@ -88,7 +88,7 @@ def test_an_impossible_time_is_explained(home: Home) -> None:
             await screen.type(text)
             await screen.press("enter")
             await screen.until_shows(reason)
-            assert screen.main_screen.view.word == "graph"
+            assert screen.main_screen.view.view_name == "graph"
         await screen.press("T")
         await screen.type("1h")
         await screen.press("enter")

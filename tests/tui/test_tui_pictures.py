@@ -14,7 +14,7 @@ import pytest
 
 from flowctl.model.cluster.alerts import Alert
 from flowctl.tui.app import CockpitOptions
-from flowctl.tui.core.view_history import History, ViewPlace
+from flowctl.tui.core.view_history import History, ViewLocation
 from flowctl.tui.views import VIEWS
 from tests import sample_cluster, screen
 from tests.editors import save_in_editor
@@ -91,9 +91,11 @@ def raise_alerts(home: Home) -> list[Alert]:
 
 async def open_view(shown: Screen, word: str) -> None:
     """Open a view from the start view: the way there is shown in the header."""
-    shown.main_screen.history = History(ViewPlace("networks" if word == "overview" else "overview"))
+    shown.main_screen.history = History(
+        ViewLocation("networks" if word == "overview" else "overview")
+    )
     shown.main_screen.command_line.run(ABOUT.get(word, f":{word}"))
-    await shown.until(lambda: shown.main_screen.view.word == word, word)
+    await shown.until(lambda: shown.main_screen.view.view_name == word, word)
     await shown.ready()
     if word == "errors":
         await shown.until_shows("against successful calls")
@@ -102,9 +104,10 @@ async def open_view(shown: Screen, word: str) -> None:
 
 
 PICTURED = [
-    view.word
+    view.view_name
     for view in VIEWS
-    if (not view.needs or view.word in ABOUT) and view.word not in ("alerts", "versions")
+    if (not view.needs_object or view.view_name in ABOUT)
+    and view.view_name not in ("alerts", "versions")
 ]
 
 

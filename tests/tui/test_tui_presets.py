@@ -37,7 +37,7 @@ def test_k9s_deletes_with_ctrl_d_after_confirmation_and_goes_back_with_minus(hom
         await screen.until_gone("delete 1 processor")
         assert len(list(home.control.store.flows.processors())) == 6
         await screen.press("minus")
-        await screen.until(lambda: screen.main_screen.view.word == "queues", "the queues")
+        await screen.until(lambda: screen.main_screen.view.view_name == "queues", "the queues")
 
     home.play(play, wishes=CockpitOptions(keymap="k9s"))
 
@@ -56,7 +56,7 @@ def test_vim_walks_by_h_and_l_and_has_logs_on_L(home: Home) -> None:
         await screen.until_shows("▾ orders")
         assert screen.main_screen.view.target().name == "enrich"  # type: ignore[union-attr]
         await screen.press("L")
-        await screen.until(lambda: screen.main_screen.view.word == "logs", "the logs")
+        await screen.until(lambda: screen.main_screen.view.view_name == "logs", "the logs")
 
     home.play(play, wishes=CockpitOptions(keymap="vim"))
 

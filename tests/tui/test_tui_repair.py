@@ -41,14 +41,14 @@ def test_failing_code_is_repaired(home: Home, view: str) -> None:
 
     async def play(shown: Screen) -> None:
         shown.main_screen.run_command(view)
-        await shown.until(lambda: shown.main_screen.view.word == view, "the view")
+        await shown.until(lambda: shown.main_screen.view.view_name == view, "the view")
         await shown.ready()
         await shown.press("e")
         await repair(shown)
         await confirm_draft(shown)
         await shown.until_shows("network shop applied: 0 added, 1 changed")
         await shown.until(lambda: not shown.main_screen.drafts.all(), "no draft")
-        assert shown.main_screen.view.word == view
+        assert shown.main_screen.view.view_name == view
 
     home.play(play, size=(80, 24))
     assert processors.find(home.control, "shop/price").spec.source.code == CODE.replace(

@@ -15,7 +15,7 @@ from flowctl.services.calls import cancellations, replays
 from flowctl.services.calls.approvals import decide
 from flowctl.services.queues import queues
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.views import run_list
 from tests import approvals, stores
 from tests.screen import Home, Screen
@@ -120,7 +120,7 @@ def test_a_refusal_among_several_runs_stays_on_the_screen(ran: Home) -> None:
 @pytest.mark.slow
 def test_an_opened_run_approves_only_what_it_has_shown(ran: Home) -> None:
     async def play(screen: Screen) -> None:
-        screen.main_screen.navigation.go(ViewPlace("trace", Target("run", FIRST)))
+        screen.main_screen.navigation.go(ViewLocation("trace", Target("run", FIRST)))
         await screen.until_shows("TOOK")
         await screen.press("home", "A")
         await screen.until_shows("1 approval")
@@ -157,7 +157,7 @@ def test_an_error_shows_its_input_and_leads_to_its_run(ran: Home) -> None:
         await screen.until_shows('{"item": "mug"}')
         assert "batch=b1" in screen.text
         await screen.press("t")
-        await screen.until(lambda: screen.main_screen.view.word == "trace", "the run")
+        await screen.until(lambda: screen.main_screen.view.view_name == "trace", "the run")
         await screen.until_shows(f"run {FAILED[:12]}")
 
     ran.play(play, size=(80, 24))
@@ -282,7 +282,7 @@ def test_a_replayed_run_says_so_and_its_details_have_its_keys(ran: Home) -> None
             (Target("run", FIRST), "A", "approve 1 run"),
             (Target("run", FAILED), "Q", f"already {replayed}"),
         ):
-            screen.main_screen.navigation.go(ViewPlace("yaml", target))
+            screen.main_screen.navigation.go(ViewLocation("yaml", target))
             await screen.ready()
             await screen.press(key)
             await screen.until_shows(question)

@@ -13,7 +13,7 @@ from flowctl.services.networks import recipes
 from flowctl.services.queues import queues
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from tests.editors import confirm_draft
 from tests.screen import Home, Screen, shop
 from tests.stores import outgoing
@@ -97,7 +97,7 @@ def test_the_network_has_a_form_if_nothing_is_selected(home: Home) -> None:
     home.apply({"version": 1, "network": "bare"})
 
     async def play(shown: Screen) -> None:
-        shown.main_screen.navigation.go(ViewPlace("graph", Target("network", "bare")))
+        shown.main_screen.navigation.go(ViewLocation("graph", Target("network", "bare")))
         await shown.until_shows("bare")
         await shown.ready()
         await shown.press("E", "S")

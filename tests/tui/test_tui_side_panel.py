@@ -15,7 +15,7 @@ def busy(home: Home) -> Home:
 
 def title(screen: Screen) -> str:
     views = screen.main_screen.split_view.views
-    return views[0].place.crumb if views and views[0].answered else ""
+    return views[0].location.crumb if views and views[0].answered else ""
 
 
 async def until_beside(screen: Screen, text: str) -> None:
@@ -47,7 +47,7 @@ def test_side_panel_follows_the_cursor_and_cycles_details_logs_and_charts(
         await until_beside(screen, "agent h1 stats")
         await screen.press("\\")
         await screen.until(lambda: not screen.main_screen.split_view.views, "nothing beside")
-        assert screen.main_screen.view.word == "hosts"
+        assert screen.main_screen.view.view_name == "hosts"
 
     busy.play(play, size=size)
 
@@ -68,7 +68,7 @@ def test_side_panel_scrolls_and_opens(busy: Home) -> None:
         y = next(n for n, row in enumerate(screen.lines()) if "enrich describe" in row)
         await screen.pilot.click(offset=(5, y))
         await screen.until(
-            lambda: screen.main_screen.view.word == "describe", "it fills the screen"
+            lambda: screen.main_screen.view.view_name == "describe", "it fills the screen"
         )
         await screen.until(
             lambda: not screen.main_screen.split_view.display, "nothing beside a text"
@@ -82,7 +82,10 @@ def test_lists_have_details_below_them_on_a_tall_screen(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         await screen.until_shows("deployed concurrency")
-        assert [view.word for view in screen.main_screen.split_view.views] == ["describe", "stats"]
+        assert [view.view_name for view in screen.main_screen.split_view.views] == [
+            "describe",
+            "stats",
+        ]
         assert len(screen.content()) == 7
         await screen.press("\\")
         await screen.until_gone("deployed concurrency")
@@ -112,6 +115,6 @@ def test_keys_typed_while_the_cockpit_closes_are_ignored(home: Home) -> None:
         screen.app.exit()
         await screen.until(lambda: not main_screen.is_attached, "the end")
         main_screen.on_key(events.Key("8", "8"))
-        assert main_screen.view.word == "overview"
+        assert main_screen.view.view_name == "overview"
 
     home.play(play)

@@ -95,6 +95,6 @@ def test_an_entry_is_read_and_added_to_the_draft(home: Home) -> None:
         assert "import base64" in shown.text
         await shown.press("enter")
         await shown.until_shows("draft: 1 processor added")
-        assert shown.main_screen.view.word == "graph"
+        assert shown.main_screen.view.view_name == "graph"
 
     home.play(play, size=(120, 40))

@@ -16,7 +16,7 @@ from tests.screen import Home, Screen, shop
 
 async def open_graph(shown: Screen) -> None:
     await shown.press("2")
-    await shown.until(lambda: shown.main_screen.view.word == "graph", "the graph")
+    await shown.until(lambda: shown.main_screen.view.view_name == "graph", "the graph")
     await shown.ready()
 
 

@@ -61,7 +61,7 @@ def test_keys_are_applied_in_order_through_several_views(
         store.answers.clear()
         # Networks, into the network, the last processor, its description, scrolled to the end.
         await screen.press("~", "enter", "G", "d")
-        assert screen.main_screen.view.word == "networks"
+        assert screen.main_screen.view.view_name == "networks"
         store.answers.set()
         await screen.until_shows("▸ processor shop/store describe")
 
@@ -131,11 +131,11 @@ def test_opening_another_view_does_not_wait_for_buffered_keys(
     async def act(screen: Screen) -> None:
         store.answers.clear()
         await screen.press("^", "j", "enter", "6")
-        assert screen.main_screen.view.word == "queues"
+        assert screen.main_screen.view.view_name == "queues"
         store.answers.set()
         await screen.until_shows("5 queues")
         await screen.press("g")
-        assert screen.main_screen.view.word == "queues"
+        assert screen.main_screen.view.view_name == "queues"
 
     play(act)
 

@@ -118,7 +118,7 @@ def test_a_plugin_keeps_a_key_that_a_newer_action_has(tmp_path, plugin, view, ki
     (tmp_path / "plugins.toml").write_text(f'[mine]\nrun=["x"]\n{plugin}')
     found = user_config.load(registry(), tmp_path, "", VIEWS)
     scopes = frozenset(
-        {"global", view, *next(found.scopes for found in VIEWS if found.word == view)}
+        {"global", view, *next(found.scopes for found in VIEWS if found.view_name == view)}
     )
     actions = found.registry.active(scopes, kind)
     (key,) = found.registry["plugin.mine"].keys

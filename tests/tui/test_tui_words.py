@@ -13,10 +13,10 @@ from flowctl.tui.commands import commands
 from flowctl.tui.commands.commands import (
     ChangeCommand,
     CockpitCommand,
+    CommandNames,
     Look,
     Open,
     Shell,
-    Words,
     parse,
 )
 from tests.screen import Screen
@@ -50,14 +50,14 @@ IN_COCKPIT = {
 
 
 @pytest.fixture(scope="module")
-def words(tmp_path_factory: pytest.TempPathFactory) -> Words:
+def words(tmp_path_factory: pytest.TempPathFactory) -> CommandNames:
     """Return the words of the real cockpit with the real commands."""
     from tests import screen as screens
 
-    found: list[Words] = []
+    found: list[CommandNames] = []
 
     async def play(screen: Screen) -> None:
-        found.append(screen.main_screen.command_line.words)
+        found.append(screen.main_screen.command_line.command_names)
 
     with screens.home(tmp_path_factory.mktemp("words")) as home:
         home.play(play, wishes=CockpitOptions(shell=dict.fromkeys(COMMANDS, "")), ready=False)
@@ -78,7 +78,7 @@ LEAVES = [leaf for name, place in COMMANDS.items() for leaf in leaves(load(place
 
 @pytest.mark.parametrize(("path", "command"), LEAVES, ids=[" ".join(path) for path, _ in LEAVES])
 def test_flowctl_command_works_the_same_after_a_colon(
-    words: Words, path: tuple[str, ...], command: Any
+    words: CommandNames, path: tuple[str, ...], command: Any
 ) -> None:
     requests = [param for param in command.params if param.param_type_name == "argument"]
     given = ["socket/a.x" if path == ("describe",) else "a.x" for item in requests if item.required]
@@ -92,7 +92,7 @@ def test_flowctl_command_works_the_same_after_a_colon(
     assert parse(" ".join([*line, "--help"]), words, NAMES) == Shell((*line, "--help"))
 
 
-def test_view_opens_by_each_of_its_aliases(words: Words) -> None:
+def test_view_opens_by_each_of_its_aliases(words: CommandNames) -> None:
     for word, view in words.views.items():
         assert parse(word, words, NAMES) == Open(view), word
         assert parse(f"{word} /a.x 1", words, NAMES) == Open(view, "a.x 1"), word
@@ -102,7 +102,7 @@ def test_view_opens_by_each_of_its_aliases(words: Words) -> None:
                 parse(f"{word} a.x 1", words, NAMES)
 
 
-def test_subcommands_of_words_that_are_views_are_known(words: Words) -> None:
+def test_subcommands_of_words_that_are_views_are_known(words: CommandNames) -> None:
     known = {path[0]: set[str]() for path, _ in LEAVES if len(path) > 1}
     for path, _ in LEAVES:
         if len(path) > 1:
@@ -146,10 +146,10 @@ def test_subcommands_of_words_that_are_views_are_known(words: Words) -> None:
         ("write /tmp/x.txt", CockpitCommand("write", "/tmp/x.txt")),
     ],
 )
-def test_words_with_two_meanings(words: Words, typed: str, meaning: object) -> None:
+def test_words_with_two_meanings(words: CommandNames, typed: str, meaning: object) -> None:
     assert parse(typed, words, NAMES) == meaning
 
 
-def test_one_value_for_each_name_needs_a_command_of_flowctl(words: Words) -> None:
+def test_one_value_for_each_name_needs_a_command_of_flowctl(words: CommandNames) -> None:
     with pytest.raises(InvalidInput, match="move takes one value for all names"):
         parse("move shop.a.x=shop.b.x shop.c.x=shop.d.x", words)

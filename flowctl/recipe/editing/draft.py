@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from functools import cached_property
 from typing import Any
 
-from msgspec import Struct, structs
+from msgspec import Struct, field, structs
 
 from flowctl.base import decoding
 from flowctl.base.text.formatting import plural
@@ -36,7 +36,7 @@ from flowctl.recipe.editing.draft_edits import renamed_live, with_new_names
 class DraftEdit(Struct, frozen=True, kw_only=True):
     """One edit."""
 
-    words: str
+    summary: str = field(name="words")
     """What it did, such as `add processor price`."""
     differences: tuple[Difference, ...]
     renamed: tuple[str, str] | None = None
@@ -101,19 +101,19 @@ def begin(base: NetworkSpec, revision: int = 0) -> Draft:
     return Draft(base=base, revision=revision, spec=base)
 
 
-def record_edit(draft: Draft, spec: NetworkSpec, words: str) -> Draft:
+def record_edit(draft: Draft, spec: NetworkSpec, summary: str) -> Draft:
     """Return the draft after an edit, which made `spec` of its network."""
-    step = DraftEdit(words=words, differences=differences(diff(draft.spec, spec)))
+    step = DraftEdit(summary=summary, differences=differences(diff(draft.spec, spec)))
     return structs.replace(draft, spec=spec, steps=(*draft.steps, step))
 
 
-def rename_processor(draft: Draft, old: str, new: str, words: str) -> Draft:
+def rename_processor(draft: Draft, old: str, new: str, summary: str) -> Draft:
     """Return the draft with another name for a processor that the network has.
 
     Raises:
         Conflict: the network has a processor with the new name, which the draft deletes or renames.
     """
-    step = DraftEdit(words=words, differences=(), renamed=(old, new))
+    step = DraftEdit(summary=summary, differences=(), renamed=(old, new))
     after = structs.replace(draft, spec=_renamed_spec(draft, old, new), steps=(*draft.steps, step))
     _check_names(draft.base, after.names)
     return after
@@ -183,11 +183,11 @@ def _open_steps(draft: Draft, present: NetworkSpec) -> tuple[DraftEdit, ...]:
     if names.keys() <= present_names:
         return draft.steps
     pending = [
-        DraftEdit(words=f"rename {old} to {new}", differences=(), renamed=(old, new))
+        DraftEdit(summary=f"rename {old} to {new}", differences=(), renamed=(old, new))
         for old, new in names.items()
         if old in present_names
     ]
-    return (DraftEdit(words="all edits since the draft was begun", differences=()), *pending)
+    return (DraftEdit(summary="all edits since the draft was begun", differences=()), *pending)
 
 
 def _merge(

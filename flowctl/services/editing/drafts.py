@@ -100,7 +100,7 @@ def apply(control: Control, planned: Plan) -> str:
 
 def comment(draft: Draft) -> str:
     """Return what the edits of a draft did, as the comment of the version that it makes."""
-    counts = Counter(step.words for step in draft.steps)
+    counts = Counter(step.summary for step in draft.steps)
     return first_of(
         [words if count == 1 else f"{words} ({count} times)" for words, count in counts.items()]
     )

@@ -2,10 +2,9 @@
 
 The report includes the equivalent command.
 
-`core/actions.py` defines action and effect. A *target* is an object to change. *Hidden* targets are
-marked rows that the filter hides: they are not changed, and the confirmation counts them, as it
-does the *skipped* ones, to which the action does not apply. A *staged* concurrency was chosen with
-+ and -, and waits for Enter.
+A `Target` is an object to change. The confirmation counts two kinds of marked rows that are not
+changed: `hidden` by the filter, and `skipped` because the action does not apply to them.
+`screen.stage` holds a concurrency that was chosen with + and -, until Enter applies it.
 
 A change of the selection removes its marks, except those of the targets for which it has failed.
 """
@@ -15,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
+from typing import NamedTuple
 
 from flowctl.base.text.formatting import plural
 from flowctl.errors import FlowError
@@ -37,10 +37,16 @@ from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.widgets.prompt import Question
 
-Order = tuple[Action, Target, str]
-"""An action, its target and its argument."""
 Outcomes = Sequence[str | FlowError]
-"""The report or the error of each order."""
+"""The report or the error of each request."""
+
+
+class ActionRequest(NamedTuple):
+    """An action to run on one target."""
+
+    action: Action
+    target: Target
+    argument: str
 
 
 class ActionRunner:
@@ -49,7 +55,7 @@ class ActionRunner:
     def __init__(self, screen: PartScreen) -> None:
         self._screen = screen
         self.pending_changes = PendingChanges()
-        self._instead: Callable[[], None] | None = None
+        self._undo_instead: Callable[[], None] | None = None
         """What the next undo runs instead of reversing a change; see `undo_with`."""
 
     def start(self, action: Action) -> None:
@@ -72,7 +78,9 @@ class ActionRunner:
         effect = action.effect
         chosen = confirmation.applicable_targets(action, targets)
         assert effect is not None
-        decide = partial(self._decide, action, chosen, hidden, skipped=len(targets) - len(chosen))
+        decide = partial(
+            self._confirm_or_run, action, chosen, hidden, skipped=len(targets) - len(chosen)
+        )
         if effect.argument and not argument:
             self._screen.open_prompt(
                 Question(
@@ -92,9 +100,9 @@ class ActionRunner:
         if self._screen.cockpit.readonly:
             self._screen.show_message("read-only mode: changes are disabled", Tone.WARN)
         else:
-            self._decide(action, list(targets), (), argument)
+            self._confirm_or_run(action, list(targets), (), argument)
 
-    def _decide(
+    def _confirm_or_run(
         self,
         action: Action,
         targets: list[Target],
@@ -105,28 +113,28 @@ class ActionRunner:
         if action.effect and action.effect.argument and not (argument or action.effect.is_optional):
             self._screen.show_message("nothing was changed")
             return
-        orders = [(action, target, argument) for target in targets]
+        requests = [ActionRequest(action, target, argument) for target in targets]
         preview = action.effect.preview if action.effect else None
         if hidden or confirmation.needs_confirmation(action, targets, argument):
-            question = self._prompt(orders, hidden, skipped=skipped)
+            question = self._prompt(requests, hidden, skipped=skipped)
             if preview:
                 self._add_preview(question, preview, targets)
         elif preview:
-            self._confirm_if_previewed(orders, preview)
+            self._confirm_if_previewed(requests, preview)
         else:
-            self.do(orders)
+            self.do(requests)
 
     def _prompt(
         self,
-        orders: Sequence[Order],
+        requests: Sequence[ActionRequest],
         hidden: Sequence[Target],
         preview: Sequence[Line] = (),
         skipped: int = 0,
     ) -> list[Line]:
-        """Open the confirmation of the orders of one action, and return its lines."""
+        """Open the confirmation of the requests of one action, and return its lines."""
         screen = self._screen
-        action, _, argument = orders[0]
-        targets = [target for _, target, _ in orders]
+        action, _, argument = requests[0]
+        targets = [request.target for request in requests]
         question = confirmation.question(
             action, targets, hidden, screen.cockpit.cluster, screen.words
         )
@@ -139,28 +147,30 @@ class ActionRunner:
         question += preview
         screen.confirm(
             question,
-            lambda: self.do(orders),
+            lambda: self.do(requests),
             confirmation.required_text(action, targets, screen.cockpit.guard),
             commands=[*map(screen.in_shell, confirmation.commands(action, targets, argument))],
         )
         return question
 
     def _confirm_if_previewed(
-        self, orders: Sequence[Order], preview: Callable[[Control, Target], Sequence[Line]]
+        self,
+        requests: Sequence[ActionRequest],
+        preview: Callable[[Control, Target], Sequence[Line]],
     ) -> None:
-        """Run orders without a confirmation, unless their preview has something to show."""
+        """Run requests without a confirmation, unless their preview has something to show."""
 
         def decide(lines: Sequence[Line]) -> None:
             if lines:
-                self._prompt(orders, (), [line(""), *lines])
+                self._prompt(requests, (), [line(""), *lines])
             else:
-                self.do(orders)
+                self.do(requests)
 
         def read(control: Control) -> None:
-            lines = [row for _, target, _ in orders for row in preview(control, target)]
+            lines = [row for _, target, _ in requests for row in preview(control, target)]
             self._screen.call_later(decide, lines)
 
-        self._screen.threads.submit(read, self._unable)
+        self._screen.threads.submit(read, self._report_error)
 
     def _add_preview(
         self,
@@ -181,7 +191,7 @@ class ActionRunner:
         def read(control: Control) -> None:
             screen.call_later(show, [row for target in targets for row in preview(control, target)])
 
-        screen.threads.submit(read, self._unable)
+        screen.threads.submit(read, self._report_error)
 
     # Staging
 
@@ -196,11 +206,11 @@ class ActionRunner:
         ):
             screen.show_message(why, Tone.WARN)
             return
-        known = [
+        are_staged = [
             screen.stage.add(target, step)
             for target in confirmation.applicable_targets(action, targets)
         ]
-        if not any(known):
+        if not any(are_staged):
             screen.show_message("the concurrency is not known yet", Tone.WARN)
         screen.view.staged_changed()
         screen.repaint_bars()
@@ -216,17 +226,17 @@ class ActionRunner:
         staged = screen.stage.take()
         screen.view.staged_changed()
         screen.repaint_bars()
-        orders = [(action, change.target, str(change.desired)) for change in staged]
-        if ended := [change.target for change in staged if change.desired == 0]:
+        requests = [ActionRequest(action, change.target, str(change.desired)) for change in staged]
+        if scaled_to_zero := [change.target for change in staged if change.desired == 0]:
             question = confirmation.question(
-                action, ended, (), screen.cockpit.cluster, screen.words
+                action, scaled_to_zero, (), screen.cockpit.cluster, screen.words
             )
-            command = screen.in_shell(confirmation.commands(action, ended, "0")[0])
+            command = screen.in_shell(confirmation.commands(action, scaled_to_zero, "0")[0])
             screen.confirm(
-                question, lambda: self.do(orders), screen.cockpit.guard, commands=[command]
+                question, lambda: self.do(requests), screen.cockpit.guard, commands=[command]
             )
         else:
-            self.do(orders)
+            self.do(requests)
 
     # Undo
 
@@ -235,12 +245,12 @@ class ActionRunner:
 
         This is for a last action that was not a change.
         """
-        self._instead = act
+        self._undo_instead = act
 
     def do_undo(self) -> None:
         """Undo the user's last change."""
-        act = self._instead
-        self._instead = None
+        act = self._undo_instead
+        self._undo_instead = None
         if act:
             act()
         else:
@@ -263,24 +273,22 @@ class ActionRunner:
         def job(control: Control) -> None:
             due = find(control.for_user("ui", command))
 
-            def go() -> None:
+            def reverse() -> None:
                 self.shift(verb, command, reversal_of(due.entries))
 
             is_of_session = due.made.interface == "ui" and due.made.at >= screen.cockpit.begun
             question = confirmation.reversal(verb, due, control.clock.now(), screen.words)
             guard = screen.cockpit.guard
             # `due.over` is a later change that cannot be undone; the user may mean that one.
-            then = (
-                go
-                if is_of_session and not due.over
-                else lambda: screen.confirm(question, go, guard)
-            )
-            screen.call_later(then)
+            if is_of_session and not due.over:
+                screen.call_later(reverse)
+            else:
+                screen.call_later(lambda: screen.confirm(question, reverse, guard))
 
         if why := self.reversal_refusal(verb):
             screen.show_message(why, Tone.WARN)
         else:
-            screen.threads.submit(job, self._unable)
+            screen.threads.submit(job, self._report_error)
 
     def reversal_refusal(self, verb: str) -> str:
         """Return why no undo or redo is possible now; empty if it is."""
@@ -311,21 +319,21 @@ class ActionRunner:
 
     def carry_out(self, act: Callable[[Control], str], command: str) -> None:
         """Run a function in a thread and report its result."""
-        self._carry_out(act, command, whole=False)
+        self._carry_out(act, command, is_atomic=False)
 
-    def _carry_out(self, act: Callable[[Control], str], command: str, *, whole: bool) -> None:
+    def _carry_out(self, act: Callable[[Control], str], command: str, *, is_atomic: bool) -> None:
         def job(control: Control) -> None:
             outcome = _attempt(partial(act, control.for_user("ui", command)))
-            self._screen.report(*_report_of(outcome, whole=whole), command)
+            self._screen.report(*_report_of(outcome, is_atomic=is_atomic), command)
 
         self._begin(job, self.pending_changes.begin(command, self._screen.now()), command)
 
     def _begin(self, job: Callable[[Control], None], number: int, command: str) -> None:
         """Run the pending change with a number in a thread, and end it."""
         screen = self._screen
-        self._instead = None
+        self._undo_instead = None
 
-        def whole(control: Control) -> None:
+        def run_and_end(control: Control) -> None:
             job(control)
             end()
 
@@ -337,18 +345,18 @@ class ActionRunner:
             self.pending_changes.end(number)
             screen.call_later(screen.repaint_bars)
 
-        screen.threads.submit(whole, on_error)
+        screen.threads.submit(run_and_end, on_error)
 
-    def do(self, orders: Sequence[Order]) -> None:
-        """Run the orders of one action in a thread; one undo reverses all."""
-        if not orders:
+    def do(self, requests: Sequence[ActionRequest]) -> None:
+        """Run the requests of one action in a thread; one undo reverses all."""
+        if not requests:
             return
-        action, target, argument = orders[0]
+        action, target, argument = requests[0]
         assert action.effect is not None
         effect = _reporting_in(self._screen.words, action.effect)
-        unmark = self._unmarking(orders)
-        if len(orders) > 1:
-            self._do_several(effect, orders, unmark)
+        unmark = self._unmarker(requests)
+        if len(requests) > 1:
+            self._do_several(effect, requests, unmark)
             return
 
         def act(control: Control) -> str:
@@ -356,13 +364,13 @@ class ActionRunner:
             unmark([report])
             return report
 
-        self._carry_out(act, effect.command(target, argument), whole=effect.whole)
+        self._carry_out(act, effect.command(target, argument), is_atomic=effect.is_atomic)
 
-    def _unmarking(self, orders: Sequence[Order]) -> Callable[[Outcomes], None]:
+    def _unmarker(self, requests: Sequence[ActionRequest]) -> Callable[[Outcomes], None]:
         """Return a function for any thread that unmarks the present selection after its change."""
         view = self._screen.view
         selected = view.targets()
-        changed = [target for _, target, _ in orders]
+        changed = [request.target for request in requests]
 
         def unmark(outcomes: Outcomes) -> None:
             pairs = zip(changed, outcomes, strict=True)
@@ -377,13 +385,13 @@ class ActionRunner:
         return unmark_later
 
     def _do_several(
-        self, effect: Effect, orders: Sequence[Order], unmark: Callable[[Outcomes], None]
+        self, effect: Effect, requests: Sequence[ActionRequest], unmark: Callable[[Outcomes], None]
     ) -> None:
         """Show only the progress and a total, since each report makes the view read again."""
         screen = self._screen
-        commands = [effect.command(target, argument) for _, target, argument in orders]
-        title = f"{effect.label} {plural(len(orders), screen.words.of(orders[0][1].kind))}"
-        number = self.pending_changes.begin(title, screen.now(), len(orders))
+        commands = [effect.command(target, argument) for _, target, argument in requests]
+        title = f"{effect.label} {plural(len(requests), screen.words.of(requests[0].target.kind))}"
+        number = self.pending_changes.begin(title, screen.now(), len(requests))
 
         def advance() -> None:
             self.pending_changes.advance(number, screen.now())
@@ -391,24 +399,26 @@ class ActionRunner:
         def job(control: Control) -> None:
             acting = control.for_user("ui", "; ".join(commands))
             try:
-                outcomes = _act_on_all(acting, effect, orders, advance)
+                outcomes = _act_on_all(acting, effect, requests, advance)
             except FlowError as error:
-                screen.report(confirmation.failure(error, whole=False), Tone.BAD)
+                screen.report(confirmation.failure(error, is_atomic=False), Tone.BAD)
                 return
             unmark(outcomes)
             notices = [
                 Notice(
-                    screen.now(), *_report_of(outcome, whole=effect.whole), screen.in_shell(command)
+                    screen.now(),
+                    *_report_of(outcome, is_atomic=effect.is_atomic),
+                    screen.in_shell(command),
                 )
                 for outcome, command in zip(outcomes, commands, strict=True)
             ]
             screen.call_later(screen.notices.extend, notices)
-            screen.report(*_total(notices))
+            screen.report(*_total_message(notices))
 
         self._begin(job, number, "; ".join(commands))
         screen.repaint_bars()
 
-    def _unable(self, error: FlowError) -> None:
+    def _report_error(self, error: FlowError) -> None:
         self._screen.report(sentence(error), Tone.BAD)
 
 
@@ -429,12 +439,12 @@ def _change_text(entry: Entry, words: Words) -> str:
 
 
 def _act_on_all(
-    control: Control, effect: Effect, orders: Sequence[Order], advance: Callable[[], None]
+    control: Control, effect: Effect, requests: Sequence[ActionRequest], advance: Callable[[], None]
 ) -> Outcomes:
     if effect.act_on_all:
-        return effect.act_on_all(control, [target for _, target, _ in orders], advance)
+        return effect.act_on_all(control, [request.target for request in requests], advance)
     outcomes = []
-    for _, target, argument in orders:
+    for _, target, argument in requests:
         outcomes.append(_attempt(partial(effect.act, control, target, argument)))
         advance()
     return outcomes
@@ -450,13 +460,13 @@ def _attempt(act: Callable[[], str]) -> str | FlowError:
         return Unexpected(error)
 
 
-def _report_of(outcome: str | FlowError, *, whole: bool) -> tuple[str, Tone]:
+def _report_of(outcome: str | FlowError, *, is_atomic: bool) -> tuple[str, Tone]:
     if isinstance(outcome, FlowError):
-        return confirmation.failure(outcome, whole=whole), Tone.BAD
+        return confirmation.failure(outcome, is_atomic=is_atomic), Tone.BAD
     return outcome, Tone.GOOD
 
 
-def _total(notices: Sequence[Notice]) -> tuple[str, Tone]:
+def _total_message(notices: Sequence[Notice]) -> tuple[str, Tone]:
     """Return the message that stays after the changes of several objects."""
     total = len(notices)
     if failures := [notice.text for notice in notices if notice.tone is Tone.BAD]:

@@ -28,7 +28,7 @@ from flowctl.tui.core.actions import Action
 from flowctl.tui.core.programs import Execution, shell
 from flowctl.tui.core.screen_protocols import CommandScreen
 from flowctl.tui.core.targets import Target, line
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.panels import Chooser, TextSheet
 from flowctl.tui.widgets.prompt import Question
 from flowctl.tui.widgets.themes import THEMES
@@ -91,23 +91,25 @@ class CommandLine:
         self._names = Names()
 
     @property
-    def words(self) -> commands.Words:
+    def command_names(self) -> commands.CommandNames:
         """All words that a command may begin with."""
         cockpit = self._screen.cockpit
         views = {
             word: name
             for name, view in cockpit.views.items()
-            if not view.needs
-            for word in (name, *view.also)
+            if not view.needs_object
+            for word in (name, *view.aliases)
         }
         verbs: dict[str, frozenset[str]] = {}
         for action in cockpit.registry:
             if action.effect:
                 verb = action.effect.verb
                 verbs[verb] = verbs.get(verb, frozenset()) | action.kinds
-        return commands.Words(
+        return commands.CommandNames(
             views=views,
-            looks=frozenset(n for n, view in cockpit.views.items() if view.needs or view.takes),
+            looks=frozenset(
+                n for n, view in cockpit.views.items() if view.needs_object or view.accepts_object
+            ),
             verbs=verbs,
             shell=frozenset(cockpit.shell),
         )
@@ -156,7 +158,7 @@ class CommandLine:
     def do_prompt(self) -> None:
         """Open the prompt for a command."""
         screen = self._screen
-        words = self.words
+        words = self.command_names
         self._read_names()
         screen.open_prompt(
             Question(
@@ -172,16 +174,16 @@ class CommandLine:
         text = text.strip().removeprefix(":")
 
         def act() -> None:
-            meaning = commands.parse(text, self.words, self._names)
+            meaning = commands.parse(text, self.command_names, self._names)
             if reopened and commands.is_act(meaning):
                 self._screen.show_message(f"not run again: {text}", Tone.WARN)
             elif not (
-                commands.needs_cursor(meaning) and self._screen.typeahead.defer(f":{text}", again)
+                commands.needs_cursor(meaning) and self._screen.typeahead.defer(f":{text}", retry)
             ):
                 self._carry_out(meaning)
 
-        # Before the first data, a view has no cursor; `defer` runs `again` when it has one.
-        again = partial(self._attempt, act)
+        # Before the first data, a view has no cursor; `defer` runs `retry` when it has one.
+        retry = partial(self._attempt, act)
 
         if text:
             self._attempt(act)
@@ -198,11 +200,11 @@ class CommandLine:
             case commands.Open(view, filter_text, network):
                 if network:
                     self._screen.network = "" if network == "all" else network
-                navigation.go(ViewPlace(view, filter=filter_text))
+                navigation.go(ViewLocation(view, filter=filter_text))
             case commands.Look(view, _, ""):
                 navigation.do_open(view)
             case commands.Look(view, kind, name):
-                navigation.go(ViewPlace(view, self._target(kind, name)), inside=True)
+                navigation.go(ViewLocation(view, self._target(kind, name)), inside=True)
             case commands.ChangeCommand():
                 self._change(meaning)
             case commands.CockpitCommand(word, rest):
@@ -222,12 +224,12 @@ class CommandLine:
             width=self._screen.size.width,
             in_shell=self._screen.in_shell(line("flowctl", *words)),
         )
-        place = ViewPlace(
+        location = ViewLocation(
             "output",
             Target("command", shlex.join(words)),
             execution=Execution(work, cockpit.clock.now),
         )
-        self._navigation.go(place, inside=True)
+        self._navigation.go(location, inside=True)
 
     def _target(self, kind: str, name: str) -> Target:
         if kind == commands.TAGS:
@@ -240,21 +242,23 @@ class CommandLine:
 
     def _change(self, change: commands.ChangeCommand) -> None:
         screen = self._screen
-        known = [a for a in screen.cockpit.registry if a.effect and a.effect.verb == change.verb]
+        actions_with_verb = [
+            a for a in screen.cockpit.registry if a.effect and a.effect.verb == change.verb
+        ]
         if not change.names:
             here = screen.view.target()
-            fitting = [a for a in known if here and a.applies(here.kind)]
+            fitting = [a for a in actions_with_verb if here and a.applies(here.kind)]
             if not fitting:
                 raise InvalidInput(f"{change.verb}: no object given", remedy=f"{change.verb} NAME")
             self._action_runner.start(fitting[0])
             return
         for kind, _name in change.names:
-            fitting = [a for a in known if not kind or a.applies(kind)]
+            fitting = [a for a in actions_with_verb if not kind or a.applies(kind)]
             if not fitting:
                 noun = with_article(screen.words.of(kind))
                 raise InvalidInput(f"{change.verb} does not apply to {noun}")
         kinds = {kind for kind, _ in change.names if kind}
-        action = next(a for a in known if not kinds or a.applies(next(iter(kinds))))
+        action = next(a for a in actions_with_verb if not kinds or a.applies(next(iter(kinds))))
         targets = [
             self._target(kind or self._kind(action, name), name) for kind, name in change.names
         ]
@@ -263,9 +267,9 @@ class CommandLine:
     def _kind(self, action: Action, name: str) -> str:
         """Return the kind of an object given by its name only."""
         kinds = sorted(action.kinds)
-        known = [kind for kind in kinds if name in self._names.get(kind, ())]
-        if known:
-            return known[0]
+        matching_kinds = [kind for kind in kinds if name in self._names.get(kind, ())]
+        if matching_kinds:
+            return matching_kinds[0]
         return "socket" if "socket" in kinds else kinds[0]
 
     def _own(self, word: str, rest: str) -> None:

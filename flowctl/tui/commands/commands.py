@@ -62,7 +62,7 @@ class ChangeCommand:
 class CockpitCommand:
     """A command of the cockpit itself."""
 
-    word: str
+    name: str
     rest: str = ""
 
 
@@ -70,7 +70,7 @@ class CockpitCommand:
 class Shell:
     """A command of flowctl: it runs once, and its output is shown."""
 
-    words: tuple[str, ...]
+    arguments: tuple[str, ...]
 
 
 Meaning = Open | Look | ChangeCommand | CockpitCommand | Shell
@@ -106,7 +106,7 @@ NO_NAMES: Mapping[str, Iterable[str]] = {}
 
 
 @dataclass(frozen=True)
-class Words:
+class CommandNames:
     """All words that a command may begin with."""
 
     views: Mapping[str, str]
@@ -126,7 +126,7 @@ class Words:
 
 def is_act(meaning: Meaning) -> bool:
     """Return whether a line changes more than what the screen shows."""
-    writes = isinstance(meaning, CockpitCommand) and meaning.word == "write"
+    writes = isinstance(meaning, CockpitCommand) and meaning.name == "write"
     return writes or isinstance(meaning, ChangeCommand | Shell)
 
 
@@ -137,7 +137,9 @@ def needs_cursor(meaning: Meaning) -> bool:
     return isinstance(meaning, ChangeCommand) and not meaning.names
 
 
-def parse(text: str, words: Words, names: Mapping[str, Iterable[str]] = NO_NAMES) -> Meaning:
+def parse(
+    text: str, command_names: CommandNames, names: Mapping[str, Iterable[str]] = NO_NAMES
+) -> Meaning:
     """Read a line; `names` are those of objects, by kind, as far as they are known.
 
     Raises:
@@ -146,18 +148,22 @@ def parse(text: str, words: Words, names: Mapping[str, Iterable[str]] = NO_NAMES
     text = text.strip()
     head, _, rest = text.partition(" ")
     rest = rest.strip()
-    view = words.views.get(KINDS[kind_of(head)][0] if is_kind(head) else head)
+    view = command_names.views.get(KINDS[kind_of(head)][0] if is_kind(head) else head)
     if head in NEED_TERMINAL and (rest or not view):
         raise InvalidInput(f"{head} cannot run in the cockpit", remedy=f"flowctl {head} in a shell")
-    if head in words.shell and _is_shell(head, rest):
+    if head in command_names.shell and _is_shell(head, rest):
         return Shell(_split(text))
-    if view and not (head in words.looks and _is_object(rest)):
+    if view and not (head in command_names.looks and _is_object(rest)):
         return _parse_names(view, rest, names) if view in ("logs", "errors") else _open(view, rest)
-    return _act(text, head, rest, words, names)
+    return _act(text, head, rest, command_names, names)
 
 
 def _act(
-    text: str, head: str, rest: str, words: Words, known: Mapping[str, Iterable[str]]
+    text: str,
+    head: str,
+    rest: str,
+    command_names: CommandNames,
+    names_by_kind: Mapping[str, Iterable[str]],
 ) -> Meaning:
     """Read a line that does not open a view by its name."""
     if head in ("q!", "exit"):
@@ -167,13 +173,13 @@ def _act(
     if head == "find":
         selector(_split(rest) or "")
         return Look(head, TAGS, rest)
-    if head in words.looks:
+    if head in command_names.looks:
         return _look(head, rest)
-    if head in words.verbs:
-        return _change(text, words, known)
-    if head in words.shell:
+    if head in command_names.verbs:
+        return _change(text, command_names, names_by_kind)
+    if head in command_names.shell:
         return Shell(_split(text))
-    near = nearest(head, words.all)
+    near = nearest(head, command_names.all)
     hint = f' (did you mean "{near}"?)' if near else ""
     raise InvalidInput(f'unknown command "{head}"{hint}', remedy="? shows the keys")
 
@@ -258,13 +264,15 @@ _REQUESTS = frozenset({"start", "stop", "pause", "resume", "restart"})
 """Commands that take processors, or `network` and names; in `net/price` they read a processor."""
 
 
-def _change(text: str, words: Words, known: Mapping[str, Iterable[str]]) -> Meaning:
+def _change(
+    text: str, command_names: CommandNames, names_by_kind: Mapping[str, Iterable[str]]
+) -> Meaning:
     """Parse a change; return a command of `flowctl` if the cockpit cannot make it in one step."""
     verb, *given = _split(text)
     if verb in _REQUESTS and given and given[0] != "network":
         heads = {word.partition("/")[0] for word in given}
         has_network = any(is_kind(head) and kind_of(head) == "network" for head in heads)
-        if has_network or "processor" not in words.verbs[verb]:
+        if has_network or "processor" not in command_names.verbs[verb]:
             return Shell(_split(text))
     if len(given) > 1 and is_kind(given[0]):
         given = [f"{given[0]}/{word}" for word in given[1:]]
@@ -276,14 +284,16 @@ def _change(text: str, words: Words, known: Mapping[str, Iterable[str]]) -> Mean
         head, slash, tail = name.partition("/")
         names.append((kind_of(head), tail) if slash and is_kind(head) else ("", name))
     if verb in ("pause", "resume") and any(
-        _is_task(name, known) and not kind for kind, name in names
+        _is_task(name, names_by_kind) and not kind for kind, name in names
     ):
         names = [
-            (kind or ("socket" if _is_task(name, known) else "processor"), name)
+            (kind or ("socket" if _is_task(name, names_by_kind) else "processor"), name)
             for kind, name in names
         ]
     kinds = {kind for kind, _ in names if kind}
-    if verb in words.shell and (kinds - words.verbs[verb] or len(kinds) > 1 or len(amounts) > 1):
+    if verb in command_names.shell and (
+        kinds - command_names.verbs[verb] or len(kinds) > 1 or len(amounts) > 1
+    ):
         return Shell(_split(text))
     if len(amounts) > 1:
         raise InvalidInput(
@@ -292,33 +302,37 @@ def _change(text: str, words: Words, known: Mapping[str, Iterable[str]]) -> Mean
     return ChangeCommand(verb, tuple(names), "".join(amounts))
 
 
-def _is_task(name: str, known: Mapping[str, Iterable[str]]) -> bool:
+def _is_task(name: str, names_by_kind: Mapping[str, Iterable[str]]) -> bool:
     """Return whether a word names a socket; the name of a processor means that."""
     short_name = split_name(name)[1]
-    is_known = short_name in known.get("socket", ())
-    return has_socket(name) or (is_known and short_name not in known.get("processor", ()))
+    is_known = short_name in names_by_kind.get("socket", ())
+    return has_socket(name) or (is_known and short_name not in names_by_kind.get("processor", ()))
 
 
 def complete(
-    text: str, words: Words, names: Mapping[str, Iterable[str]], limit: int = 50
+    text: str, command_names: CommandNames, names: Mapping[str, Iterable[str]], limit: int = 50
 ) -> Sequence[str]:
     """Return the completions of a line; `names` are those of objects, by kind."""
     head, space, rest = text.partition(" ")
     if not space:
-        return [word for word in words.all if word.startswith(head) and word != head][:limit]
-    listed = head in words.views or (is_kind(head) and KINDS[kind_of(head)][0] in words.views)
-    chosen = " " in rest and rest.split()[0] in SUBCOMMANDS.get(head, ())
-    if listed and not chosen and head not in words.looks | COMMANDS_WITH_ARGUMENTS:
-        known = sorted([*names.get("network", ()), *SUBCOMMANDS.get(head, ()), "all"])
-        return [f"{head} {name}" for name in known if name.startswith(rest) and name != rest]
+        return [word for word in command_names.all if word.startswith(head) and word != head][
+            :limit
+        ]
+    is_view = head in command_names.views or (
+        is_kind(head) and KINDS[kind_of(head)][0] in command_names.views
+    )
+    has_subcommand = " " in rest and rest.split()[0] in SUBCOMMANDS.get(head, ())
+    if is_view and not has_subcommand and head not in command_names.looks | COMMANDS_WITH_ARGUMENTS:
+        candidates = sorted([*names.get("network", ()), *SUBCOMMANDS.get(head, ()), "all"])
+        return [f"{head} {name}" for name in candidates if name.startswith(rest) and name != rest]
     before, _, last = rest.rpartition(" ")
     stem = f"{head} {before} " if before else f"{head} "
     kinds = [OF_ONE_KIND[head]] if head in OF_ONE_KIND else _kinds(last, names)
-    known = [name for kind in kinds for name in names.get(kind, ())]
+    candidates = [name for kind in kinds for name in names.get(kind, ())]
     prefix, _, part = last.rpartition("/") if "/" in last else ("", "", last)
     lead = f"{prefix}/" if prefix else ""
     completions = [
-        f"{stem}{lead}{name}" for name in known if name.startswith(part) and name != part
+        f"{stem}{lead}{name}" for name in candidates if name.startswith(part) and name != part
     ]
     return sorted(set(completions))[:limit]
 

@@ -43,7 +43,7 @@ def export(screen: Screen[Any], view: View, name: str) -> Path:
 
 def _grid_of(view: View) -> Grid:
     if not isinstance(view, ListView):
-        raise InvalidInput(f"{view.word} is not a list", remedy="write it as txt, ansi or svg")
+        raise InvalidInput(f"{view.view_name} is not a list", remedy="write it as txt, ansi or svg")
     return view.grid
 
 

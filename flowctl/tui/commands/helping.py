@@ -1,7 +1,6 @@
 """The help and the command palette, generated from the actions with their current keys.
 
-`core/actions.py` defines action and scope. The *palette* is the list of all available actions and
-views, which the user searches by typing.
+The palette lists all available actions and views, which the user searches by typing.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ from flowctl.tui.core.protocols import Application
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view import View
-from flowctl.tui.core.view_history import ViewPlace, view_name
+from flowctl.tui.core.view_history import ViewLocation, view_name
 
 TABS = ("overview", "graph", "tasks", "runs", "errors", "queues", "hosts", "logs")
 """The views that the header names. The key of each is its number, from 1."""
@@ -105,15 +104,15 @@ def tabs(cockpit: Application, active: Sequence[Action], current: str) -> list[T
 
 def every_key(actions: Iterable[Action], keymap: Keymap, file: Path, words: Words) -> list[Line]:
     """Return all actions with their IDs and current keys, as needed for `keymap.toml`."""
-    known = sorted(actions, key=lambda action: action.id)
-    room = max(len(action.id) for action in known)
+    sorted_actions = sorted(actions, key=lambda action: action.id)
+    room = max(len(action.id) for action in sorted_actions)
     rows = [
         line(
             (f"{action.id:<{room}}  ", Tone.NAME),
             (f"{'  '.join(map(format_key, keymap.of(action))) or '-':<14}  ", Tone.KEY),
             action.description(words),
         )
-        for action in known
+        for action in sorted_actions
     ]
     description = line(
         f"Change keys in {file} under [keys], for example", ('  "look.logs" = ["L"]', Tone.NOTE)
@@ -153,10 +152,11 @@ def no_use(
             f"{shown} does nothing {whom}; on {with_article(kinds)}: {here[0].description(words)}"
         )
     if actions:
-        places = dict.fromkeys(
+        scope_names = dict.fromkeys(
             _PLACES.get(action.scope) or view_name(action.scope, words) for action in actions
         )
-        return f"{shown} does nothing here; in {', '.join(places)}: {actions[0].description(words)}"
+        where = ", ".join(scope_names)
+        return f"{shown} does nothing here; in {where}: {actions[0].description(words)}"
     return f"{shown} does nothing; ? shows the keys"
 
 
@@ -245,12 +245,12 @@ def view_options(screen: PartScreen) -> dict[str, Option]:
     options: dict[str, Option] = {}
     for word in sorted(cockpit.views, key=_position):
         view = cockpit.views[word]
-        if view.needs:
+        if view.needs_object:
             continue
         action = cockpit.registry.get(f"view.{word}")
         key = keymap.key_label(action) if action else ""
         name = view_name(word, screen.words)
-        description = worded(view.words, screen.words)
+        description = worded(view.summary, screen.words)
         shown = line((f"{key:>6}  ", Tone.KEY), f"{name:<14}", (description, Tone.DIM))
-        options[word] = (shown, partial(screen.navigation.go, ViewPlace(word)))
+        options[word] = (shown, partial(screen.navigation.go, ViewLocation(word)))
     return options

@@ -15,7 +15,7 @@ from flowctl.tui.commands.helping import (
     view_options,
 )
 from flowctl.tui.core.screen_protocols import CommandScreen
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.panels import Chooser
 from flowctl.tui.widgets.prompt import Question
 from flowctl.tui.widgets.themes import THEMES
@@ -57,7 +57,7 @@ _ACTIONS = ("actions", "context", "messages", "help", "queue.requeue")
 def _others(screen: CommandScreen) -> list[Option]:
     navigation = screen.navigation
     cockpit = screen.cockpit
-    dead = ViewPlace("queues", filter="role=dead ready>0")
+    dead = ViewLocation("queues", filter="role=dead ready>0")
     readonly = "on until you quit" if cockpit.readonly else "off; Enter turns it on"
     key = {name: cockpit.keymap.key_label(cockpit.registry[name]) for name in _ACTIONS}
     is_refused = cockpit.readonly or "queue.requeue" in cockpit.denied
@@ -94,7 +94,7 @@ def _others(screen: CommandScreen) -> list[Option]:
         _option(
             "",
             "theme",
-            f"{cockpit.color_theme.name}: {cockpit.color_theme.words}",
+            f"{cockpit.color_theme.name}: {cockpit.color_theme.summary}",
             partial(themes, screen),
         ),
         _option("", "read-only", readonly, partial(screen.run_command, "readonly")),
@@ -108,8 +108,8 @@ def _others(screen: CommandScreen) -> list[Option]:
     ]
 
 
-def _option(key: str, word: str, words: str, act: Callable[[], None]) -> Option:
-    return line((f"{key:>6}  ", Tone.KEY), f"{word:<14}", (words, Tone.DIM)), act
+def _option(key: str, word: str, summary: str, act: Callable[[], None]) -> Option:
+    return line((f"{key:>6}  ", Tone.KEY), f"{word:<14}", (summary, Tone.DIM)), act
 
 
 def _start_command(screen: CommandScreen, start: str) -> None:
@@ -138,7 +138,7 @@ class Themes(Chooser):
     def _theme_options(self, text: str) -> list[Option]:
         return [
             (
-                line(f"{name:<12}", (color_theme.words, Tone.DIM)),
+                line(f"{name:<12}", (color_theme.summary, Tone.DIM)),
                 partial(self._cockpit.set_theme, name),
             )
             for name, color_theme in THEMES.items()

@@ -1,7 +1,6 @@
 """Navigate between views, and run the actions that change nothing: search, help, copy.
 
-`core/view_history.py` defines place, stop and trail. `screen.stage` holds the changes of
-concurrency that wait for Enter, and is false if there are none.
+`screen.stage` holds the changes of concurrency that wait for Enter, and is false if there are none.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from flowctl.tui.core import messages
 from flowctl.tui.core.background_reads import FeedReading
 from flowctl.tui.core.screen_protocols import NavigationScreen
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import FORMER_LIFE, Stop, ViewPlace, view_name
+from flowctl.tui.core.view_history import FORMER_LIFE, ViewLocation, Visit, view_name
 from flowctl.tui.widgets.panels import TextSheet
 from flowctl.tui.widgets.prompt import Question
 
@@ -45,37 +44,37 @@ class Navigation:
     def __init__(self, screen: NavigationScreen, action_runner: ActionRunner) -> None:
         self.screen = screen
         self._action_runner = action_runner
-        self._read: dict[tuple[ViewPlace, str], FeedReading] = {}
+        self._read: dict[tuple[ViewLocation, str], FeedReading] = {}
         """The data of the last views, shown at once when the user returns."""
         self._network = ""
         """The network that the view was opened for."""
 
     # Places
 
-    def go(self, place: ViewPlace, *, inside: bool = False) -> None:
+    def go(self, location: ViewLocation, *, inside: bool = False) -> None:
         """Open a view."""
         screen = self.screen
-        if place.view not in screen.cockpit.views:
-            screen.show_message(f'unknown view "{place.view}"', Tone.WARN)
+        if location.view not in screen.cockpit.views:
+            screen.show_message(f'unknown view "{location.view}"', Tone.WARN)
             return
         self._leave()
-        self.show(screen.history.go(place, inside=inside))
+        self.show(screen.history.go(location, inside=inside))
 
-    def show(self, stop: Stop) -> None:
+    def show(self, visit: Visit) -> None:
         """Show a view as it was left."""
-        view = self.screen.cockpit.views[stop.place.view](stop.place)
-        view.recall(stop.memory)
+        view = self.screen.cockpit.views[visit.location.view](visit.location)
+        view.recall(visit.memory)
         self._network = self.screen.network
-        if view.lasting:
-            view.reading = self._read.get((stop.place, self.screen.network), view.reading)
+        if view.keeps_data:
+            view.reading = self._read.get((visit.location, self.screen.network), view.reading)
         self.screen.mount_view(view)
 
     def _leave(self) -> None:
         """Remember the state of the present view, and the data of the last few."""
         screen = self.screen
         screen.history.here.memory = screen.view.memory()
-        if screen.view.lasting and screen.view.reading.error is None:
-            self._read.pop(key := (screen.view.place, self._network), None)
+        if screen.view.keeps_data and screen.view.reading.error is None:
+            self._read.pop(key := (screen.view.location, self._network), None)
             self._read[key] = screen.view.reading
         for key in [*self._read][:-_KEPT]:
             del self._read[key]
@@ -84,14 +83,14 @@ class Navigation:
         """Discard data of the former cluster."""
         self._read.clear()
 
-    def _jump(self, step: Callable[[], Stop | None], none: str) -> None:
+    def _jump(self, step: Callable[[], Visit | None], message_at_end: str) -> None:
         screen = self.screen
         self._leave()
-        stop = step()
-        if stop is None:
-            screen.show_message(none)
+        visit = step()
+        if visit is None:
+            screen.show_message(message_at_end)
         else:
-            self.show(stop)
+            self.show(visit)
 
     def do_history(self, step: int) -> None:
         """Go back or forward in the history."""
@@ -101,18 +100,20 @@ class Navigation:
         """Return to the previous view."""
         self._jump(self.screen.history.last, "no previous view")
 
-    def do_view(self, word: str) -> None:
+    def do_view(self, name: str) -> None:
         """Open a view; a view of a single network shows that of the selected object."""
         views = self.screen.cockpit.views
         target = self.screen.view.target()
-        if target is None or word not in views or not views[word].one_network:
-            self.go(ViewPlace(word))
+        if target is None or name not in views or not views[name].shows_one_network:
+            self.go(ViewLocation(name))
             return
         network = target.name if target.kind == "network" else target.network
-        known = target.kind in ("processor", "plug") and not self.screen.view.one_network
+        is_in_graph = (
+            target.kind in ("processor", "plug") and not self.screen.view.shows_one_network
+        )
         about = Target("network", network) if network else None
-        # A graph takes the filter of its place as the name of the item to select.
-        self.go(ViewPlace(word, about, target.name if known else ""))
+        # A graph takes the filter of its location as the name of the item to select.
+        self.go(ViewLocation(name, about, target.name if is_in_graph else ""))
 
     def do_enter(self) -> None:
         """Apply staged changes, or open the object under the cursor."""
@@ -123,21 +124,21 @@ class Navigation:
         elif target is not None:
             into = INTO.get(target.kind, "")
             view = into if into in screen.cockpit.views else "describe"
-            self.go(ViewPlace(view, _bare(target)), inside=True)
+            self.go(ViewLocation(view, _bare(target)), inside=True)
 
-    def do_open(self, word: str) -> None:
+    def do_open(self, name: str) -> None:
         """Open a view about the object under the cursor."""
         target = self.screen.view.target()
         if target is None:
             self.screen.show_message("nothing is selected", Tone.WARN)
         else:
-            self.go(ViewPlace(word, _bare(target)), inside=True)
+            self.go(ViewLocation(name, _bare(target)), inside=True)
 
     def do_former(self) -> None:
         """Open the logs at the end of the previous worker."""
         target = self.screen.view.target()
         if target is not None:
-            self.go(ViewPlace("logs", _bare(target), FORMER_LIFE), inside=True)
+            self.go(ViewLocation("logs", _bare(target), FORMER_LIFE), inside=True)
 
     def do_escape(self) -> None:
         """Discard staged changes, the filter or the marks; else go up or back one view."""
@@ -159,10 +160,10 @@ class Navigation:
         """Go up some levels; return whether there were any."""
         screen = self.screen
         self._leave()
-        stops = [stop for _ in range(steps) if (stop := screen.history.out())]
-        if stops:
-            self.show(stops[-1])
-        return bool(stops)
+        visits = [visit for _ in range(steps) if (visit := screen.history.out())]
+        if visits:
+            self.show(visits[-1])
+        return bool(visits)
 
     # Asking
 
@@ -192,20 +193,22 @@ class Navigation:
     def move(self, cluster: str) -> None:
         """Connect to another cluster and show its overview."""
         self.screen.run_command(f"ctx {cluster}")
-        self.go(ViewPlace("overview"))
+        self.go(ViewLocation("overview"))
 
     def set_network(self, name: str) -> None:
         """Show only this network; an empty name means all. A view of another network is left."""
         screen = self.screen
         screen.network = name
-        about = screen.view.place.about
+        about = screen.view.location.about
         shown = about and (about.name if about.kind == "network" else about.network)
         if not name or not shown or shown == name:
             self.show(screen.history.here)
             return
-        words = (place.view for place in reversed(screen.history.trail))
+        words = (location.view for location in reversed(screen.history.trail))
         self.go(
-            ViewPlace(next((w for w in words if not screen.cockpit.views[w].needs), "overview"))
+            ViewLocation(
+                next((w for w in words if not screen.cockpit.views[w].needs_object), "overview")
+            )
         )
 
     def do_leave(self) -> None:
@@ -235,7 +238,7 @@ class Navigation:
             screen.active(), screen.cockpit.keymap, screen.view, readonly=screen.cockpit.readonly
         )
         foot = "j k PgDn G scroll   / search   Esc close"
-        title = f"Keys in {view_name(screen.view.word, screen.words)}"
+        title = f"Keys in {view_name(screen.view.view_name, screen.words)}"
         screen.open_panel(TextSheet(title, lines, foot))
 
     def do_messages(self) -> None:

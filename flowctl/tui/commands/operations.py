@@ -42,7 +42,7 @@ Report = Callable[[Control, Target, Any], str]
 def _change(
     name: str,
     key: str,
-    words: str,
+    summary: str,
     report: Report,
     *,
     argument: str = "",
@@ -63,23 +63,23 @@ def _change(
 
     def arguments(target: Target, value: str) -> list[str]:
         if verb == "scale":
-            words = [f"{target.address}={value}"]
+            command_arguments = [f"{target.address}={value}"]
         elif verb == "delete" and target.address != target.name:
-            words = [target.name, "-n", target.network]
+            command_arguments = [target.name, "-n", target.network]
         else:
-            words = [target.address, *([value] if argument else [])]
-        return [*words, *(["-y"] if operation.prompts else [])]
+            command_arguments = [target.address, *([value] if argument else [])]
+        return [*command_arguments, *(["-y"] if operation.prompts else [])]
 
     effect = Effect(
         command(operation.command or verb, arguments),
         act,
         verb,
         argument,
-        whole=operation.atomic,
+        is_atomic=operation.atomic,
         warning=warning,
         preview=preview,
     )
-    return change(name, key, words, operation.danger, effect, when, operation.kinds)
+    return change(name, key, summary, operation.danger, effect, when, operation.kinds)
 
 
 def _progress_message(control: Control, _target: Target, processor: Processor) -> str:

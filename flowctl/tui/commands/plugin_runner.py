@@ -2,8 +2,8 @@
 
 A program runs in a view, in the background or in the terminal.
 
-A *plugin* is a key that the user defines in `plugins.toml` (`core/plugins.py`). One with
-placeholders is *about* objects and runs once for each; any other runs once, with the target None.
+A `Plugin` is a key that the user defines in `plugins.toml`. A plugin with placeholders runs once
+for each selected object; any other runs once, with the target None.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from flowctl.tui.core.plugins import Plugin
 from flowctl.tui.core.programs import Execution, answer, environment
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 
 
 class PluginRunner:
@@ -80,7 +80,7 @@ class PluginRunner:
         env = self._environment()
         execution = Execution(lambda: answer(words, env)[1], cockpit.clock.now)
         about = Target("program", shlex.join(words))
-        self._screen.navigation.go(ViewPlace("output", about, execution=execution), inside=True)
+        self._screen.navigation.go(ViewLocation("output", about, execution=execution), inside=True)
 
     def _environment(self) -> dict[str, str]:
         cockpit = self._screen.cockpit
@@ -118,7 +118,7 @@ def _exit_message(name: str, code: int) -> tuple[str, Tone]:
 
 def _question(plugin: Plugin, lines: Sequence[str], unseen: int) -> list[Line]:
     question = [
-        line((plugin.action.words, Tone.STRONG), f", {plural(len(lines), 'time')}"),
+        line((plugin.action.summary, Tone.STRONG), f", {plural(len(lines), 'time')}"),
         line(""),
         *(line(("$ ", Tone.DIM), (command, Tone.NOTE)) for command in lines[: confirmation.SHOWN]),
     ]

@@ -18,7 +18,7 @@ from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view import View
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.textual_internals import call_after
 
 WIDE = 120
@@ -33,7 +33,7 @@ _DETAILED = frozenset(
 """The kinds of these lists."""
 PAUSE = 0.15
 """Seconds until the second view follows the cursor, so that scrolling a list reads nothing."""
-_TURNS = {"describe": "", "logs": "look.logs", "stats": "look.stats"}
+_CHOICES = {"describe": "", "logs": "look.logs", "stats": "look.stats"}
 """The views that can be shown, each with the action whose kinds it supports."""
 
 
@@ -50,13 +50,13 @@ class SplitView(Widget, inherit_bindings=False):
 
     def __init__(self) -> None:
         super().__init__()
-        self.word = ""
+        self.chosen_view = ""
         """The name of the view; empty if none is open."""
         self.views: list[View] = []
         self._dismissed = False
         """Whether the user has closed it: lists then have no details below them either."""
-        self._pending: tuple[object, list[ViewPlace]] | None = None
-        """The places to show, after the cluster's threads: another cluster needs new views."""
+        self._pending: tuple[object, list[ViewLocation]] | None = None
+        """The locations to show, after the cluster's threads: another cluster needs new views."""
         self._timer: Timer | None = None
 
     @property
@@ -69,10 +69,10 @@ class SplitView(Widget, inherit_bindings=False):
         if isinstance(view := self.main_screen.view, Dashboard):
             view.do_next_tab()
             return
-        words = [*_TURNS, ""]
-        self.word = words[(words.index(self.word) + 1) % len(words)]
+        view_names = [*_CHOICES, ""]
+        self.chosen_view = view_names[(view_names.index(self.chosen_view) + 1) % len(view_names)]
         self.follow()
-        if not self.word:
+        if not self.chosen_view:
             return
         if "pick" not in self.main_screen.view.scopes:
             self.main_screen.show_message(
@@ -84,16 +84,17 @@ class SplitView(Widget, inherit_bindings=False):
             for name in ("beside", "beside.close")
         )
         self.main_screen.show_message(
-            f"split view: {self.word} of the selection; {turn} shows the next, {close} closes it"
+            f"split view: {self.chosen_view} of the selection; "
+            f"{turn} shows the next, {close} closes it"
         )
 
     def do_close_beside(self) -> None:
         """Close the second view."""
         if isinstance(view := self.main_screen.view, Dashboard):
-            view.show_only(next(iter(view.places or view.tiles)))
+            view.show_only(next(iter(view.regions or view.tiles)))
         else:
             self._dismissed = True
-        self.word = ""
+        self.chosen_view = ""
         self.follow()
 
     def follow(self) -> None:
@@ -104,12 +105,15 @@ class SplitView(Widget, inherit_bindings=False):
         rows = self._list_height(height)
         # Views with the scope `pick` have a cursor on an object.
         has_room = "pick" in view.scopes and not isinstance(view, Dashboard)
-        target = view.target() if rows or (self.word and has_room) else None
-        words = [self.word or "describe", *(["stats", "logs"] if rows and width >= _TWO else [])]
-        places = [*dict.fromkeys(self._place(target, word) for word in words)][:2] if target else []
-        pending = (screen.threads, places) if places else None
-        view.styles.height = rows if rows and places else "1fr"
-        layout = "horizontal" if self.word and width >= WIDE else "vertical"
+        target = view.target() if rows or (self.chosen_view and has_room) else None
+        view_names = [self.chosen_view or "describe"]
+        if rows and width >= _TWO:
+            view_names += ["stats", "logs"]
+        candidates = [self._location(target, name) for name in view_names] if target else []
+        locations = [*dict.fromkeys(candidates)][:2]
+        pending = (screen.threads, locations) if locations else None
+        view.styles.height = rows if rows and locations else "1fr"
+        layout = "horizontal" if self.chosen_view and width >= WIDE else "vertical"
         if (panes := self.parent) and getattr(panes.styles.layout, "name", "") != layout:
             panes.styles.layout = layout
         if pending != self._pending:
@@ -124,21 +128,23 @@ class SplitView(Widget, inherit_bindings=False):
     def _list_height(self, height: int) -> int:
         """Return the height of a list that has details below it; 0 if it has none."""
         view = self.main_screen.view
-        if self.word or self._dismissed or height < _TALL or not isinstance(view, ListView):
+        if self.chosen_view or self._dismissed or height < _TALL or not isinstance(view, ListView):
             return 0
         if view.kind not in _DETAILED:
             return 0
         return min(max(8, len(view.grid.board.rows) + 3), height // 2)
 
-    def _place(self, target: Target, word: str) -> ViewPlace:
+    def _location(self, target: Target, name: str) -> ViewLocation:
         bare = Target(target.kind, target.name, target.network)
         if target.kind == "message":
             queue = str(target.document.get("queue", ""))
-            return ViewPlace("message", Target("message", f"{queue} {target.name}", target.network))
-        action = self.main_screen.cockpit.registry.get(_TURNS[word])
+            return ViewLocation(
+                "message", Target("message", f"{queue} {target.name}", target.network)
+            )
+        action = self.main_screen.cockpit.registry.get(_CHOICES[name])
         if action is not None and action.applies(target.kind):
-            return ViewPlace(word, bare)
-        return ViewPlace("call" if target.kind == "call" else "describe", bare)
+            return ViewLocation(name, bare)
+        return ViewLocation("call" if target.kind == "call" else "describe", bare)
 
     def _show(self) -> None:
         self.remove_children()
@@ -162,4 +168,4 @@ class SplitView(Widget, inherit_bindings=False):
         """Open the second view as the main one after a click on its title."""
         for view in self.views:
             if event.screen_y == view.region.y and view.region.contains_point(event.screen_offset):
-                self.main_screen.navigation.go(view.place, inside=True)
+                self.main_screen.navigation.go(view.location, inside=True)

@@ -123,7 +123,7 @@ class Tour(Bar):
         """Show the instruction for the present step, view and selection."""
         if not self.display:
             return
-        self._has_opened_run |= self._main.view.word == "trace"
+        self._has_opened_run |= self._main.view.view_name == "trace"
         number = self._step()
         title = f" Tour {number + 1}/{len(_STEPS)} " if number < len(_STEPS) else " Tour done "
         spans = (Span(title, Tone.CHIP), Span(" "), *_with_keys(self._text(number), self._key))
@@ -136,9 +136,9 @@ class Tour(Bar):
             return _END
         step = _STEPS[number]
         view = self._main.view
-        if view.word == "trace" and not self._progress.is_repaired:
+        if view.view_name == "trace" and not self._progress.is_repaired:
             return _IN_RUN
-        if view.word != step.view:
+        if view.view_name != step.view:
             return step.way
         target = view.target()
         is_selected = not step.cards or (target is not None and target.name in step.cards)

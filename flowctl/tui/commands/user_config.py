@@ -35,16 +35,16 @@ def load(registry: Registry, folder: Path, preset: str, views: Sequence[type[Vie
     """
     source = toml_source.read(folder / plugins.FILE)
     user_plugins = [
-        _with_handler(plugin) for plugin in plugins.read(source, [view.word for view in views])
+        _with_handler(plugin) for plugin in plugins.read(source, [view.view_name for view in views])
     ]
     registry.add(*(plugin.action for plugin in user_plugins))
     keys = keymap.load(registry, folder / keymap.FILE, preset)
-    places = [frozenset({"global", *view.scopes, view.word}) for view in views]
+    scope_sets = [frozenset({"global", *view.scopes, view.view_name}) for view in views]
     for plugin in user_plugins:
-        if reason := keymap.clash(plugin.action, keys, registry, places):
+        if reason := keymap.clash(plugin.action, keys, registry, scope_sets):
             raise plugins.clash(source, plugin.name, reason)
     keys = replace(keys, own=keys.own | {plugin.action.id for plugin in user_plugins})
-    listings = [view.word for view in views if "list" in view.scopes]
+    listings = [view.view_name for view in views if "list" in view.scopes]
     looks = layouts.layouts_of(toml_source.read(folder / layouts.FILE), [*listings, "flows"])
     if "flows" in looks.looks:  # the former name
         looks = Layouts(looks.source, {"networks": looks.of("flows"), **looks.looks})

@@ -4,9 +4,10 @@ Keys, help, palette, hints and the command line all use this registry. An action
 `Handler`, which calls a method of the view or of a part of the main screen, or an `Effect`, which
 describes a change: one call of a service per target, and the equivalent command.
 
-A *scope* names where an action is available. Active are `global`, the name of the present view, and
-the scopes that this view declares: `object` if it shows objects, `pick` if it has a cursor on one,
-and those for its shape or state, such as `list`, `text`, `picture` (a graph) and `draft`.
+`Action.scope` names where an action is available. Active are `global`, the name of the present
+view, and the scopes that this view declares: `object` if it shows objects, `pick` if it has a
+cursor on one, and those for its shape or state, such as `list`, `text`, `picture` (a graph) and
+`draft`.
 """
 
 from __future__ import annotations
@@ -84,7 +85,7 @@ class Effect:
     """Description of the argument; empty if it has none."""
     is_optional: bool = False
     """Whether the argument may be empty."""
-    whole: bool = False
+    is_atomic: bool = False
     """Whether it is one transaction: if the database does not respond, nothing was changed."""
     warning: Callable[[Target], str] = lambda _target: ""
     """Returns a warning about a target for the confirmation."""
@@ -127,7 +128,7 @@ class Action:
     id: str
     keys: tuple[str, ...]
     """Default keys, as characters or names; presets and `keymap.toml` may replace them."""
-    words: str
+    summary: str
     """Its description in the words of recipes; show it with `description`."""
     group: Group
     scope: str = "global"
@@ -144,7 +145,7 @@ class Action:
 
     def description(self, words: Words) -> str:
         """Return its description in the user's words; that of a plugin is the user's own text."""
-        return self.words if self.group is Group.PLUGINS else worded(self.words, words)
+        return self.summary if self.group is Group.PLUGINS else worded(self.summary, words)
 
     def applies(self, kind: str) -> bool:
         """Return whether it applies to a kind."""
@@ -152,17 +153,17 @@ class Action:
 
 
 def command(
-    words: str,
+    subcommand: str,
     arguments: Callable[[Target, str], Sequence[str]] = lambda target, _value: [target.address],
 ) -> Callable[[Target, str], str]:
     """Return `Effect.command` for a command, such as `queue purge`, and its arguments."""
-    return lambda target, value: line("flowctl", *words.split(), *arguments(target, value))
+    return lambda target, value: line("flowctl", *subcommand.split(), *arguments(target, value))
 
 
 def change(
     name: str,
     key: str,
-    words: str,
+    summary: str,
     danger: Danger,
     effect: Effect,
     when: Callable[[Target], bool] | None = None,
@@ -171,7 +172,7 @@ def change(
     """Return the action `KIND.VERB`, which changes objects of this kind, or of `kinds`."""
     kinds = kinds or frozenset({name.partition(".")[0]})
     return Action(
-        name, (key,), words, Group.CHANGE, "object", kinds, danger, effect=effect, when=when
+        name, (key,), summary, Group.CHANGE, "object", kinds, danger, effect=effect, when=when
     )
 
 

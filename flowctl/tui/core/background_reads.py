@@ -4,8 +4,7 @@ Each thread of the pool has its own `Control`. A `PeriodicReader` reads the same
 and passes each `FeedReading` to the screen. The thread of the screen never uses the database or the
 broker, so neither can freeze it.
 
-A `Control` is what services take to reach the database and the broker. A *feed* is the series of
-readings of one `PeriodicReader`.
+A `Control` is what services take to reach the database and the broker.
 """
 
 from __future__ import annotations

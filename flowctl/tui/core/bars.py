@@ -1,7 +1,7 @@
 """The bottom line with the keys for the selection, and the latest message above it. Pure.
 
-A *hint* is a key with a word for its action, such as `l logs`. *Chips* are highlighted texts about
-what is not applied yet; they replace the hints.
+The line has hints such as `l logs`. While something is not applied yet, highlighted texts about
+that (`chips`) replace the hints.
 """
 
 from __future__ import annotations
@@ -173,13 +173,15 @@ def hints(
 ) -> list[tuple[str, str]]:
     """Return keys with short descriptions for the selection; the actions in `first` lead."""
     keymap = keymap.among(actions)
-    known = {action.id: action for action in actions}
+    action_by_id = {action.id: action for action in actions}
     bound: dict[str, list[Action]] = {}
     for action in actions:
         for key in keymap.of(action):
             bound.setdefault(key, []).append(action)
     labels: dict[str, str] = {}
-    for action in (known[name] for name in dict.fromkeys([*first, *_HINTED]) if name in known):
+    for action in (
+        action_by_id[name] for name in dict.fromkeys([*first, *_HINTED]) if name in action_by_id
+    ):
         if readonly and (action.group is Group.CHANGE or action.id in _RUNNING):
             continue
         if not (key := keymap.key_label(action)) or not _is_useful(action, target):
@@ -189,8 +191,10 @@ def hints(
         if keymap.find(first, bound[first], target) is not action:
             continue
         if action.id == "stage.more":
-            key = f"{key} {keymap.key_label(known['stage.less'])}"
-        sought = action.id == "prompt.filter" and bool(known.keys() & {"text.next", "trace.right"})
+            key = f"{key} {keymap.key_label(action_by_id['stage.less'])}"
+        sought = action.id == "prompt.filter" and bool(
+            action_by_id.keys() & {"text.next", "trace.right"}
+        )
         labels[key] = "search" if sought else (_HINTED | _HINTED_IF_FIRST)[action.id]
     return list(labels.items())
 

@@ -11,7 +11,7 @@ from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.listing import filter_for
 from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.dashboard import Dashboard, Sheet, Tile, columns, rows
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.grid import Grid
 
 _NARROW = 110
@@ -21,8 +21,8 @@ _NARROW = 110
 class Browser(Dashboard):
     """Its tiles are the list, a summary, and texts as tabs."""
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
         self.grid = Grid()
         self._selected = ""
 

@@ -117,13 +117,13 @@ def question(
     verb = effect.label if effect else action.description(words)
     kind = words.of(targets[0].kind)
     amount = effect.amount(targets) if effect and effect.amount else plural(len(targets), kind)
-    place = place_of(targets, cluster, words)
+    scope_text = place_of(targets, cluster, words)
     lines = [
         line(
             (verb, Tone.STRONG),
             f" {amount}",
-            " in " if place else "",
-            (place, Tone.NOTE),
+            " in " if scope_text else "",
+            (scope_text, Tone.NOTE),
         ),
         line((action.description(words), Tone.DIM)),
         line(""),
@@ -195,12 +195,12 @@ def sentence(error: FlowError) -> str:
     return f"{error.message}; {error.remedy}" if error.remedy else error.message
 
 
-def failure(error: FlowError, *, whole: bool) -> str:
-    """Return the report of a failed change; `whole` changes are one transaction."""
+def failure(error: FlowError, *, is_atomic: bool) -> str:
+    """Return the report of a failed change; `is_atomic` changes are one transaction."""
     if isinstance(error, OutcomeUnknown) or not isinstance(error, Unavailable):
         return sentence(error)
-    known = "not done" if whole else "possibly done in part; check before you repeat it"
-    return f"{known}: {sentence(error)}"
+    state_text = "not done" if is_atomic else "possibly done in part; check before you repeat it"
+    return f"{state_text}: {sentence(error)}"
 
 
 def commands(action: Action, targets: Sequence[Target], argument: str) -> list[str]:

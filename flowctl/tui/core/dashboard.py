@@ -1,8 +1,8 @@
 """Base class of views that consist of framed panels, which the code calls tiles.
 
-A subclass creates its tiles and returns their places from `place_tiles`. Tiles with the same place
-are tabs, and tiles without one are hidden. Focus, tabs, enlarging and the mouse work the same way
-in all dashboards.
+A subclass creates its tiles and returns their regions from `place_tiles`. Tiles with the same
+region are tabs, and tiles without one are hidden. Focus, tabs, enlarging and the mouse work the
+same way in all dashboards.
 
     left = Tile("calls", Sheet(lambda width, height: lines))
     right = Tile("log", ...)
@@ -27,7 +27,7 @@ from flowctl.output.render.basics.text_width import size
 from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.view import View, moves
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.canvas import Scrollable
 
 _BETWEEN = " · "
@@ -86,11 +86,11 @@ class Dashboard(View):
     scopes = frozenset({"dashboard", "panel"})
     """`panel` has the keys that scroll; omit it while the focused tile has other keys for that."""
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
         self.tiles: tuple[Tile, ...] = ()
         self.enlarged = False
-        self.places: Mapping[Tile, Region] = {}
+        self.regions: Mapping[Tile, Region] = {}
         self.focused_name = ""
         """The name of the focused tile; empty until one was chosen, which means the first."""
         self._recent: list[str] = []
@@ -99,7 +99,7 @@ class Dashboard(View):
         self._unchanged = 0
 
     def place_tiles(self, area: Region) -> Mapping[Tile, Region]:
-        """Return the places of the tiles, with their frames, in the order of Tab.
+        """Return the regions of the tiles, with their frames, in the order of Tab.
 
         Use `rows` and `columns`. By default, all are tabs that fill the area.
         """
@@ -123,7 +123,7 @@ class Dashboard(View):
         """Use these tiles, at least one; may be called again at any time."""
         before = self.tiles
         self.tiles = tiles
-        self.places = {}
+        self.regions = {}
         self._laid_out = None
         self.body = self.focused_tile.body
         for tile in tiles:
@@ -149,29 +149,31 @@ class Dashboard(View):
     @property
     def focused_tile(self) -> Tile:
         """The tile that receives the keys."""
-        known = self.places or self.tiles
-        return next((tile for tile in known if tile.name == self.focused_name), next(iter(known)))
+        candidates = self.regions or self.tiles
+        return next(
+            (tile for tile in candidates if tile.name == self.focused_name), next(iter(candidates))
+        )
 
     @property
     def shown(self) -> dict[Tile, Region]:
-        """The visible tiles with their places."""
+        """The visible tiles with their regions."""
         if self.enlarged:
             return {self.focused_tile: self.size.region}
         order = {name: n for n, name in enumerate(self._recent)} | {self.focused_name: -1}
         front: dict[Region, Tile] = {}
-        for tile in sorted(self.places, key=lambda tile: order.get(tile.name, len(order))):
-            front.setdefault(self.places[tile], tile)
-        return {tile: place for place, tile in front.items()}
+        for tile in sorted(self.regions, key=lambda tile: order.get(tile.name, len(order))):
+            front.setdefault(self.regions[tile], tile)
+        return {tile: region for region, tile in front.items()}
 
     def tabs(self, tile: Tile) -> list[Tile]:
-        """Return the tiles that share the place of a tile."""
-        return [other for other, place in self.places.items() if place == self.places[tile]]
+        """Return the tiles that share the region of a tile."""
+        return [other for other, region in self.regions.items() if region == self.regions[tile]]
 
     def lay_out(self) -> None:
         """Place the tiles again; call it when the result of `place_tiles` may have changed."""
         if not self.size.area:
             return
-        self.places = self.place_tiles(self.size.region)
+        self.regions = self.place_tiles(self.size.region)
         self.body = self.focused_tile.body
         shown = {} if self._has_failed else self.shown
         if self._laid_out == (shown, self.body):
@@ -206,21 +208,21 @@ class Dashboard(View):
             return
         focused = None if self.is_beside else self.focused_tile
         frames = [
-            (place, self._title(tile), tuple(tile.note), tile is focused, tile.body.extent)
-            for tile, place in sorted(self.shown.items(), key=lambda item: item[1].x)
-            if tile in self.places
+            (region, self._title(tile), tuple(tile.note), tile is focused, tile.body.extent)
+            for tile, region in sorted(self.shown.items(), key=lambda item: item[1].x)
+            if tile in self.regions
         ]
-        if frames == self._framed:
+        if frames == self._frame_state:
             return
-        self._framed = frames
+        self._frame_state = frames
         spans: list[list[Span]] = [[] for _ in range(self.size.height)]
         ends = [0] * len(spans)
-        for place, title, note, is_focused, (top, total) in frames:
-            lines = box((), place.width, place.height, title, note, focused=is_focused)
-            lines = with_scroll_bar(lines, top, place.height - 2, total)
-            for y, line in zip(range(place.y, len(spans)), lines, strict=False):
-                spans[y] += [Span(" " * (place.x - ends[y])), *line.spans]
-                ends[y] = place.right
+        for region, title, note, is_focused, (top, total) in frames:
+            lines = box((), region.width, region.height, title, note, focused=is_focused)
+            lines = with_scroll_bar(lines, top, region.height - 2, total)
+            for y, line in zip(range(region.y, len(spans)), lines, strict=False):
+                spans[y] += [Span(" " * (region.x - ends[y])), *line.spans]
+                ends[y] = region.right
         self.frame.paint([Line(tuple(row)) for row in spans])
 
     def _title(self, tile: Tile) -> tuple[Span, ...]:
@@ -237,14 +239,14 @@ class Dashboard(View):
     @property
     def side_tile(self) -> Tile:
         """The visible tile that has tabs, or else the last one."""
-        shown = [tile for tile in self.places if tile in self.shown] or [self.focused_tile]
+        shown = [tile for tile in self.regions if tile in self.shown] or [self.focused_tile]
         return next((tile for tile in shown if len(self.tabs(tile)) > 1), shown[-1])
 
     def key_of(self, name: str, scope: str = "") -> str:
         """Return the key of an action; empty if it is not available here, or in `scope`."""
         cockpit = self.main_screen.cockpit
         action = cockpit.registry[name]
-        is_active = action.scope in {"global", self.word, scope, *self.active_scopes}
+        is_active = action.scope in {"global", self.view_name, scope, *self.active_scopes}
         is_refused = name in cockpit.denied or (cockpit.readonly and action.group is Group.CHANGE)
         return cockpit.keymap.key_label(action) if is_active and not is_refused else ""
 
@@ -262,7 +264,7 @@ class Dashboard(View):
 
     def do_next_tile(self, step: int) -> None:
         """Focus the next or the previous tile."""
-        order = list(self.places or self.tiles)
+        order = list(self.regions or self.tiles)
         self.focus_tile(order[(order.index(self.focused_tile) + step) % len(order)])
 
     def do_next_tab(self) -> None:
@@ -303,9 +305,9 @@ class Dashboard(View):
     def on_mouse_down(self, event: events.MouseDown) -> None:
         """Focus the tile or the tab under the pointer."""
         x, y = event.screen_offset - self.region.offset
-        for tile, place in self.shown.items():
-            if place.contains(x, y):
-                self.focus_tile(self._tab_at(tile, x - place.x - 3) if y == place.y else tile)
+        for tile, region in self.shown.items():
+            if region.contains(x, y):
+                self.focus_tile(self._tab_at(tile, x - region.x - 3) if y == region.y else tile)
 
     def _tab_at(self, tile: Tile, x: int) -> Tile:
         for tab, label in zip(self.tabs(tile), self._title(tile)[::2], strict=False):

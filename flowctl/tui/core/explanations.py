@@ -1,8 +1,8 @@
 """What the failures on a screen have in common.
 
-An *error* is the failed calls of one socket with one exception. Its *explanation* names how they
-differ from successful calls (`failures.explain_kind`). It is computed in a thread, one error at a
-time, and remembered.
+For the failed calls of one socket with one exception, an `Explanation` names how they differ from
+successful calls (`failures.explain_kind`). Explanations are computed in a thread, one at a time,
+and remembered.
 """
 
 from __future__ import annotations

@@ -142,11 +142,11 @@ def load(registry: Registry, path: Path | None, preset: str = "") -> Keymap:
     document = source.document
     chosen = preset or str(document.get("preset", "default"))
     if chosen not in PRESETS:
-        near = ", ".join(PRESETS)
+        preset_names = ", ".join(PRESETS)
         wrong = f'unknown keymap preset "{chosen}"'
         if preset:
-            raise Misconfigured(wrong, remedy=f"one of {near}")
-        raise source.wrong(["preset"], wrong, remedy=f"one of {near}")
+            raise Misconfigured(wrong, remedy=f"one of {preset_names}")
+        raise source.wrong(["preset"], wrong, remedy=f"one of {preset_names}")
     keys = {**_LEFT, **PRESETS[chosen]}
     user_keys = document.get("keys", {})
     if not isinstance(user_keys, dict):
@@ -217,7 +217,7 @@ def is_function_key(key: str) -> bool:
 
 
 def clash(
-    action: Action, keys: Keymap, registry: Registry, places: Iterable[frozenset[str]]
+    action: Action, keys: Keymap, registry: Registry, scope_sets: Iterable[frozenset[str]]
 ) -> str:
     """Return why an action cannot have its keys in one of these scopes; empty if it can."""
     changes = action.danger is not Danger.NONE
@@ -229,9 +229,9 @@ def clash(
                 f"{format_key(key)}: the keys {_reserved_keys()} are for changes only, "
                 "and changes use no others"
             )
-        for other in _neighbours(action, registry, places):
+        for other in _neighbours(action, registry, scope_sets):
             if key in keys.of(other) and not _gives_way(other, key):
-                return f"{format_key(key)} is already bound to {other.id} ({other.words})"
+                return f"{format_key(key)} is already bound to {other.id} ({other.summary})"
     return ""
 
 
@@ -241,11 +241,11 @@ def _gives_way(action: Action, key: str) -> bool:
 
 
 def _neighbours(
-    action: Action, registry: Registry, places: Iterable[frozenset[str]]
+    action: Action, registry: Registry, scope_sets: Iterable[frozenset[str]]
 ) -> Iterator[Action]:
     """Yield the actions that are available together with another one in some scope."""
     kinds = action.kinds or frozenset({"", *KINDS})
-    for scopes in places:
+    for scopes in scope_sets:
         if action.scope in scopes:
             for kind in kinds:
                 yield from (other for other in registry.active(scopes, kind) if other is not action)

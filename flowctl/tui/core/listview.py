@@ -1,8 +1,8 @@
 """Base class of views that list objects, one per row.
 
 `view.py` describes the life of a view. The reader returns a `Board`, the columns and all rows; the
-widget `Grid` filters and sorts them, and has the cursor and the marks. *Selectors* are the terms of
-a filter that the database applies instead (`selector_terms.py`).
+widget `Grid` filters and sorts them, and has the cursor and the marks. The database applies some
+terms of a filter instead, such as `tag=` (`selector_terms.py`).
 """
 
 from __future__ import annotations
@@ -36,22 +36,22 @@ from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.selector_terms import Selectors, ignored_selectors, split_selectors
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import View
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.grid import Grid
 
 FIRST_NETWORK = "press `2` to build a network in the graph, or enter `:apply RECIPE`"
 
 
-def with_task_names(whole: Board, names: Mapping[Address, str]) -> Board:
+def with_task_names(full_board: Board, names: Mapping[Address, str]) -> Board:
     """Return a listing whose first column, of sockets, has their short names."""
     rows = [
         dataclasses.replace(
             row,
             cells=(names.get(address_of(row.network, row.cells[0]), row.cells[0]), *row.cells[1:]),
         )
-        for row in whole.rows
+        for row in full_board.rows
     ]
-    return dataclasses.replace(whole, rows=tuple(rows))
+    return dataclasses.replace(full_board, rows=tuple(rows))
 
 
 class ListView(View):
@@ -59,21 +59,21 @@ class ListView(View):
 
     kind: ClassVar[str] = ""
     scopes = frozenset({"list", "object", "pick"})
-    lasting = True
-    none: ClassVar[str] = ""
+    keeps_data = True
+    empty_text: ClassVar[str] = ""
     """The text of an empty list, with how to add an object."""
 
-    shell: ClassVar[str] = ""
+    shell_command: ClassVar[str] = ""
     """The command that prints the listing; by default `ls` with its kind."""
     takes_selectors: ClassVar[bool] = False
     """Whether its rows come from calls, which `tag=` and `ran-by=` in the filter select."""
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
         self.body = self.grid = self.make_grid()
-        self.grid.filter = parse(place.filter)
+        self.grid.filter = parse(location.filter)
         self.grid.empty_reason = self.empty_reason
-        self._unfit = ""
+        self._layout_problem = ""
         """The problem of its settings in `views.toml`; empty if there is none."""
 
     def make_grid(self) -> Grid:
@@ -82,10 +82,10 @@ class ListView(View):
 
     def selection(self) -> Selection:
         """Return which objects are listed."""
-        about = self.place.about
-        which = Selection(network=self.main_screen.network, rows=200)
+        about = self.location.about
+        selection = Selection(network=self.main_screen.network, rows=200)
         if about is None:
-            return which
+            return selection
         return Selection(
             rows=200,
             network=about.name if about.kind == "network" else about.network,
@@ -100,33 +100,35 @@ class ListView(View):
     def reader(self) -> Read:
         """Read the table of the kind."""
         kind = self.kind
-        which = self.selection()
+        selection = self.selection()
         selectors = self.selectors()
 
         def read(control: Control) -> Board:
-            calls = selectors.applied(control, which.calls)
-            return board(page(control, kind, replace(which, calls=calls)))
+            calls = selectors.applied(control, selection.calls)
+            return board(page(control, kind, replace(selection, calls=calls)))
 
         return read
 
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the rows with the configured columns."""
-        laid = self._apply_layout(value)
+        laid_out = self._apply_layout(value)
         if self.grid.filter.text:
             # The names in a filter refer to columns and labels, which come with the rows.
-            self.grid.filter = self.parse_filter(self.grid.filter.text, laid)
-        self.grid.set_board(laid, stale=stale)
+            self.grid.filter = self.parse_filter(self.grid.filter.text, laid_out)
+        self.grid.set_board(laid_out, stale=stale)
         self.staged_changed()
 
-    def _apply_layout(self, whole: Board) -> Board:
+    def _apply_layout(self, full_board: Board) -> Board:
         """Apply `views.toml` to a listing; if its settings are invalid, only report that."""
         try:
-            look = self.main_screen.cockpit.user_config.layouts.check_layout(self.word, whole)
+            layout = self.main_screen.cockpit.user_config.layouts.check_layout(
+                self.view_name, full_board
+            )
         except Misconfigured as error:
-            self._unfit = error.message
-            return whole
-        self._unfit = ""
-        return select_columns(whole, look.columns)
+            self._layout_problem = error.message
+            return full_board
+        self._layout_problem = ""
+        return select_columns(full_board, layout.columns)
 
     def on_mount(self) -> None:
         """Sort as configured in `views.toml`, unless the user chose another order before."""
@@ -135,7 +137,7 @@ class ListView(View):
 
     def apply_user_config(self) -> None:
         """Apply the order and the columns of `views.toml`."""
-        sort = self.main_screen.cockpit.user_config.layouts.of(self.word).sort
+        sort = self.main_screen.cockpit.user_config.layouts.of(self.view_name).sort
         self.grid.order = SortOrder(sort.removeprefix("-"), sort[:1] == "-")
         if self.reading.at is not None:
             self.display_reading()
@@ -173,7 +175,7 @@ class ListView(View):
         """Return which objects may match beyond those that were read; empty if none."""
         listed = self.grid.board
         is_page = listed.total > len(listed.rows)
-        return f"{self.word} beyond the {len(listed.rows):,} that were read" if is_page else ""
+        return f"{self.view_name} beyond the {len(listed.rows):,} that were read" if is_page else ""
 
     def empty_reason(self) -> str:
         """Return why nothing is listed."""
@@ -188,8 +190,8 @@ class ListView(View):
             key = keys.key_label(self.main_screen.cockpit.registry["list.faults"])
             return f"no problems; `{key}` shows all ({hidden})"
         if any(self.selectors()):
-            return f"no {self.word} match {self.selectors().terms()}; `Esc` clears the filter"
-        return self.none or f"no {self.word}; {FIRST_NETWORK}"
+            return f"no {self.view_name} match {self.selectors().terms()}; `Esc` clears the filter"
+        return self.empty_text or f"no {self.view_name}; {FIRST_NETWORK}"
 
     def headline(self) -> list[Span]:
         """Return the heading; before the layout, when rows cannot be counted, the description."""
@@ -201,15 +203,15 @@ class ListView(View):
         total = len(grid.board.rows)
         shown = len(grid.rows)
         words = self.main_screen.words
-        some = f"{shown:,} of {total:,} {words.of(self.word)}"
-        many = plural(total, words.of(self.kind)) if total == shown else some
-        spans = [Span(many, Tone.STRONG)]
+        partial_count = f"{shown:,} of {total:,} {words.of(self.view_name)}"
+        count_text = plural(total, words.of(self.kind)) if total == shown else partial_count
+        spans = [Span(count_text, Tone.STRONG)]
         if grid.filter.text:
             spans += [Span("  /"), Span(grid.filter.text, Tone.MATCH)]
         if grid.filter.note:
             spans.append(Span(f"  {grid.filter.note}", Tone.WARN))
-        if self._unfit:
-            spans.append(Span(f"  {self._unfit}", Tone.WARN))
+        if self._layout_problem:
+            spans.append(Span(f"  {self._layout_problem}", Tone.WARN))
         if grid.faults:
             spans.append(Span("  problems only", Tone.WARN))
         if grid.marks:
@@ -222,9 +224,9 @@ class ListView(View):
 
     def command(self) -> str:
         """Return the listing as a command."""
-        which = self.selection()
-        scope = ["-n", which.network] if which.network else []
-        words = (self.shell or f"ls {plural_of(self.kind)}").split()
+        selection = self.selection()
+        scope = ["-n", selection.network] if selection.network else []
+        words = (self.shell_command or f"ls {plural_of(self.kind)}").split()
         return line("flowctl", *words, *scope, *self.selectors().options())
 
     def memory(self) -> dict[str, Any]:
@@ -245,7 +247,7 @@ class ListView(View):
         self.grid.wide = memory.get("wide", False)
         self.grid.faults = memory.get("faults", False)
         self.grid.filter = self.parse_filter(
-            memory.get("filter", self.place.filter), self.grid.board
+            memory.get("filter", self.location.filter), self.grid.board
         )
 
     def search_start(self) -> str:

@@ -106,14 +106,14 @@ def _fill_template(text: str, target: Target | None, quote: Any) -> str:
 def _value(key: str, target: Target | None) -> str:
     if target is None:
         raise InvalidInput("nothing is selected")
-    known = {
+    placeholders = {
         "name": target.name,
         "network": target.network,
         "address": target.address,
         "kind": target.kind,
         "host": target.name if target.kind in ("agent", "node") else None,
     }
-    stored = known.get(key)
+    stored = placeholders.get(key)
     stored = value_at(target.document, _ALIASES.get(key, key)) if stored is None else stored
     if stored is None or isinstance(stored, dict | list):
         raise InvalidInput(f'{with_article(target.kind)} has no "{key}" here')

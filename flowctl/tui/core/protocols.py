@@ -27,7 +27,7 @@ from flowctl.tui.core.input_history import InputHistory
 from flowctl.tui.core.keymap import Keymap
 from flowctl.tui.core.scale_staging import ScaleStaging
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.panels import Panel
 from flowctl.tui.widgets.prompt import Question
 from flowctl.tui.widgets.themes import ColorTheme
@@ -132,16 +132,16 @@ class Application(Protocol):
 class Navigator(Protocol):
     """Navigation between views."""
 
-    def go(self, place: ViewPlace, *, inside: bool = False) -> None:
+    def go(self, location: ViewLocation, *, inside: bool = False) -> None:
         """Open a view."""
 
     def move(self, cluster: str) -> None:
         """Connect to another cluster and show its overview."""
 
-    def do_view(self, word: str) -> None:
+    def do_view(self, name: str) -> None:
         """Open a view by its name."""
 
-    def do_open(self, word: str) -> None:
+    def do_open(self, name: str) -> None:
         """Open a view about the object under the cursor."""
 
     def do_enter(self) -> None:

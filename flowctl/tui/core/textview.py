@@ -11,7 +11,7 @@ from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.saving import save
 from flowctl.tui.core.view import View
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.pager import Pager
 from flowctl.tui.widgets.prompt import Question
 from flowctl.tui.widgets.scroll import Scroll
@@ -24,8 +24,8 @@ class SearchableView(View):
     scopes = frozenset({"text"})
     body: Pager | Scroll
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
         self._searched = ""
 
     def search_start(self) -> str:
@@ -56,7 +56,7 @@ class SearchableView(View):
 
     def do_save_text(self) -> None:
         """Ask for a file and write the text to it."""
-        name = self.place.crumb.replace("/", ".").replace(" ", "-")
+        name = self.location.crumb.replace("/", ".").replace(" ", "-")
         self.main_screen.open_prompt(
             Question(sign="save to: ", done=self._save, start=f"{name}.txt")
         )
@@ -78,8 +78,8 @@ class TextView(SearchableView):
     wraps: ClassVar[bool] = False
     """Whether long lines are wrapped at first."""
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
         self.body = self.pager = Pager()
         self.pager.wrap = self.wraps
 
@@ -95,7 +95,7 @@ class TextView(SearchableView):
         """Return the name of the object, the position in the text, and the search."""
         pager = self.pager
         last = min(pager.top + pager.page, len(pager.shown))
-        spans = [Span(self.place.crumb_in(self.main_screen.words), Tone.STRONG)]
+        spans = [Span(self.location.crumb_in(self.main_screen.words), Tone.STRONG)]
         if len(pager.shown) > pager.page:
             spans.append(Span(f"  {last}/{len(pager.shown)}", Tone.DIM))
         if self._searched:

@@ -1,6 +1,6 @@
 """Reads the data of panels in threads: only while visible, and only if it may have changed.
 
-A view calls `poll` after each of its own readings, with `ticks=1` and a *stamp*: a value that
+A view calls `poll` after each of its own readings, with `ticks=1` and a `stamp`: a value that
 changes when the panel's data may have, such as the numbers of the selected processor. With a new
 stamp, the panel reads `every` ticks after its last read; with the same one, after `QUIET` ticks.
 """

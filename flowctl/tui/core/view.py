@@ -2,8 +2,8 @@
 
 A view is created each time that it is opened. A thread calls the function from `reader` every
 `period` seconds, and the screen's thread passes each result to `show`. When the user leaves, the
-history keeps the `memory` of the view, and gives it to `recall` of the next one for that place.
-Methods named `do_…` are the handlers of keys; `actions.py` defines their scopes.
+history keeps the `memory` of the view, and gives it to `recall` of the next one for that location.
+Methods named `do_…` are the handlers of keys.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from flowctl.tui.core.actions import Action, Group, Handler, on, worded
 from flowctl.tui.core.background_reads import FeedReading, Link, PeriodicReader, Read, is_outage
 from flowctl.tui.core.protocols import ViewScreen
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.canvas import Canvas, Scrollable
 
 
@@ -35,12 +35,12 @@ class View(Widget, inherit_bindings=False):
     View > .framed { layer: content; margin: 1 2 1 1; }
     """
 
-    word: ClassVar[str] = ""
+    view_name: ClassVar[str] = ""
     """Its name in commands and breadcrumbs."""
-    also: ClassVar[tuple[str, ...]] = ()
+    aliases: ClassVar[tuple[str, ...]] = ()
     """Synonyms of the name."""
-    words: ClassVar[str] = ""
-    """A description."""
+    summary: ClassVar[str] = ""
+    """What it shows, in the words of recipes; show it with `description`."""
     signs: ClassVar[tuple[tuple[str, str], ...]] = ()
     """Symbols with their meaning, for the help."""
     key: ClassVar[str] = ""
@@ -56,13 +56,13 @@ class View(Widget, inherit_bindings=False):
     """
     period: float = 1.0
     """Seconds between two reads; with 0, it reads again only on request or after an hour."""
-    needs: ClassVar[bool] = False
+    needs_object: ClassVar[bool] = False
     """Whether it needs an object."""
-    takes: ClassVar[bool] = False
+    accepts_object: ClassVar[bool] = False
     """Whether it accepts an object: `:logs proc/parse` beside `:logs`."""
-    lasting: ClassVar[bool] = False
+    keeps_data: ClassVar[bool] = False
     """Whether its last data is shown again when the user returns."""
-    one_network: ClassVar[bool] = False
+    shows_one_network: ClassVar[bool] = False
     """Whether it shows a single network: that of the object selected before."""
     is_past: ClassVar[bool] = False
     """Whether it shows a past moment: nothing can be changed meanwhile."""
@@ -77,19 +77,19 @@ class View(Widget, inherit_bindings=False):
             super().__init__()
             self.reading = reading
 
-    def __init__(self, place: ViewPlace) -> None:
+    def __init__(self, location: ViewLocation) -> None:
         super().__init__()
-        self.place = place
+        self.location = location
         self.reading = FeedReading()
         self.answered = False
         """Whether the first read has ended, successfully or not."""
         self.frame = Canvas()
         self.is_beside = False
         """Whether it is the second view of a split screen."""
-        self._framed: object = None
+        self._frame_state: object = None
         """What the frame was last painted from, so that it is not painted again unchanged."""
         self._feed: PeriodicReader | None = None
-        self._since: datetime | None = None
+        self._mounted_at: datetime | None = None
 
     @staticmethod
     def actions() -> tuple[Action, ...]:
@@ -116,7 +116,7 @@ class View(Widget, inherit_bindings=False):
     @property
     def description(self) -> str:
         """What it shows, in the user's words."""
-        return worded(self.words, self.main_screen.words)
+        return worded(self.summary, self.main_screen.words)
 
     def headline(self) -> list[Span]:
         """Return the heading; before the first data, the description."""
@@ -124,7 +124,7 @@ class View(Widget, inherit_bindings=False):
 
     def target(self) -> Target | None:
         """Return the object under the cursor."""
-        return self.place.about
+        return self.location.about
 
     def targets(self) -> list[Target]:
         """Return the selection: the marked objects, or the object under the cursor."""
@@ -198,9 +198,9 @@ class View(Widget, inherit_bindings=False):
         spans = self.headline()
         error = self.reading.error if self.reading.at is None else None
         state = (width, height, spans, self.body.extent, error and error.message)
-        if state == self._framed:
+        if state == self._frame_state:
             return
-        self._framed = state
+        self._frame_state = state
         self.body.visible = error is None
         lines = []
         if error is not None:
@@ -234,9 +234,9 @@ class View(Widget, inherit_bindings=False):
         """Open the object under the cursor."""
         self.main_screen.navigation.do_enter()
 
-    def do_open(self, word: str) -> None:
+    def do_open(self, view_name: str) -> None:
         """Open a view about the object under the cursor."""
-        self.main_screen.navigation.do_open(word)
+        self.main_screen.navigation.do_open(view_name)
 
     def do_undo(self) -> None:
         """Undo the user's last change."""
@@ -265,7 +265,7 @@ class View(Widget, inherit_bindings=False):
 
     def on_mount(self) -> None:
         """Start reading."""
-        self._since = self.main_screen.now()
+        self._mounted_at = self.main_screen.now()
         self.listen()
         if self.reading.at is not None:
             self.display_reading()
@@ -310,7 +310,7 @@ class View(Widget, inherit_bindings=False):
 
     def age(self) -> float:
         """Return the seconds since the last data."""
-        since = self.reading.at or self._since
+        since = self.reading.at or self._mounted_at
         return (self.main_screen.now() - since).total_seconds() if since else 0.0
 
     def read_again(self) -> None:
@@ -336,25 +336,27 @@ def _title_and_note(heading: list[Span]) -> tuple[list[Span], list[Span]]:
     return title, [*first, *heading[end + 1 :]]
 
 
-def opens(word: str) -> Handler:
+def opens(view_name: str) -> Handler:
     """Return the handler that opens a view about the object under the cursor."""
-    return on(View, lambda view: view.do_open(word))
+    return on(View, lambda view: view.do_open(view_name))
 
 
 def switch(
-    name: str, keys: tuple[str, ...], words: str, word: str, scope: str = "global"
+    action_id: str, keys: tuple[str, ...], summary: str, view_name: str, scope: str = "global"
 ) -> Action:
-    """Return the action that switches to the view `word`."""
-    handler = on(View, lambda view: view.main_screen.navigation.do_view(word))
-    return Action(name, keys, words, Group.VIEWS, scope, handler=handler, switches_view=True)
+    """Return the action that switches to the view `view_name`."""
+    handler = on(View, lambda view: view.main_screen.navigation.do_view(view_name))
+    return Action(action_id, keys, summary, Group.VIEWS, scope, handler=handler, switches_view=True)
 
 
 def moves(scope: str, group: Group, first: str, last: str) -> tuple[Action, ...]:
     """Return the actions that move the cursor, or scroll."""
     page_down = ("pagedown", "space", "ctrl+f") if scope == "text" else ("pagedown", "ctrl+f")
 
-    def move(name: str, keys: tuple[str, ...], words: str, call: Callable[[View], None]) -> Action:
-        return Action(f"{scope}.{name}", keys, words, group, scope, handler=on(View, call))
+    def move(
+        name: str, keys: tuple[str, ...], summary: str, call: Callable[[View], None]
+    ) -> Action:
+        return Action(f"{scope}.{name}", keys, summary, group, scope, handler=on(View, call))
 
     return (
         move("down", ("j", "down"), "down", lambda view: view.do_move(1)),

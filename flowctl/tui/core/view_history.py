@@ -1,9 +1,8 @@
 """The history of views. Pure.
 
-A *place* is a view with its object, and a *stop* one visit of a place. The stops are in the order
-of time, for going back and forward as in a browser. The *trail* is the breadcrumbs: the places that
-were opened one inside the other, such as a processor and then its logs. Going back or forward cuts
-the trail to the new place; `out` only removes its end.
+The visits are in the order of time, for going back and forward as in a browser. `trail` has the
+breadcrumbs: the locations that were opened one inside the other, such as a processor and then its
+logs. Going back or forward leaves only the new location in `trail`; `out` removes only its end.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ _ID = re.compile(r"[0-9a-f]{32}")
 
 
 @dataclass(frozen=True)
-class ViewPlace:
+class ViewLocation:
     """A view with its object and filter."""
 
     view: str
@@ -63,81 +62,81 @@ def view_name(view: str, words: Words) -> str:
 
 
 @dataclass
-class Stop:
-    """A place with the state of its view: cursor, order, scrolling."""
+class Visit:
+    """A location with the state of its view: cursor, order, scrolling."""
 
-    place: ViewPlace
+    location: ViewLocation
     memory: Mapping[str, Any] = field(default_factory=dict)
 
 
-MOST = 200
-"""Maximum number of places."""
+MAX_VISITS = 200
+"""Maximum number of visits."""
 
 
 class History:
-    """The visited places."""
+    """The visited locations."""
 
-    def __init__(self, first: ViewPlace) -> None:
-        self._stops = [Stop(first)]
+    def __init__(self, first: ViewLocation) -> None:
+        self._visits = [Visit(first)]
         self._at = 0
         self._trail = [first]
         self._before = -1
-        """The index of the stop that was shown before this one; -1 if there is none."""
+        """The index of the visit that was shown before this one; -1 if there is none."""
 
     @property
-    def here(self) -> Stop:
-        """The present place."""
-        return self._stops[self._at]
+    def here(self) -> Visit:
+        """The present location."""
+        return self._visits[self._at]
 
     @property
-    def trail(self) -> list[ViewPlace]:
-        """The breadcrumbs, from the top level to the present place."""
+    def trail(self) -> list[ViewLocation]:
+        """The breadcrumbs, from the top level to the present location."""
         return list(self._trail)
 
     @property
     def can_go_back(self) -> bool:
-        """Whether there is a parent or an earlier place."""
+        """Whether there is a parent or an earlier location."""
         return self._at > 0 or len(self._trail) > 1
 
-    def go(self, place: ViewPlace, *, inside: bool) -> Stop:
-        """Go to a place; `inside` appends it to the breadcrumbs, otherwise they start again."""
-        if place == self.here.place:
+    def go(self, location: ViewLocation, *, inside: bool) -> Visit:
+        """Go to a location; `inside` appends it to the breadcrumbs, otherwise they start again."""
+        if location == self.here.location:
             return self.here
-        del self._stops[self._at + 1 :]
-        self._stops.append(Stop(place))
-        del self._stops[:-MOST]
-        self._before = len(self._stops) - 2
-        self._at = len(self._stops) - 1
-        self._trail = [*self._trail, place] if inside else [place]
+        del self._visits[self._at + 1 :]
+        self._visits.append(Visit(location))
+        del self._visits[:-MAX_VISITS]
+        self._before = len(self._visits) - 2
+        self._at = len(self._visits) - 1
+        self._trail = [*self._trail, location] if inside else [location]
         return self.here
 
-    def step(self, step: int) -> Stop | None:
+    def step(self, step: int) -> Visit | None:
         """Go back (-1) or forward (1); None at the end."""
-        if not 0 <= self._at + step < len(self._stops):
+        if not 0 <= self._at + step < len(self._visits):
             return None
         return self._jump(self._at + step)
 
-    def last(self) -> Stop | None:
-        """Go to the previous place; the next call returns here."""
-        return self._jump(self._before) if 0 <= self._before < len(self._stops) else None
+    def last(self) -> Visit | None:
+        """Go to the previous location; the next call returns here."""
+        return self._jump(self._before) if 0 <= self._before < len(self._visits) else None
 
-    def out(self) -> Stop | None:
-        """Go to the parent place; None at the top level."""
+    def out(self) -> Visit | None:
+        """Go to the parent location; None at the top level."""
         if len(self._trail) < 2:
             return None
         trail = self._trail[:-1]
-        last_place = trail[-1]
-        known = [n for n, stop in enumerate(self._stops) if stop.place == last_place]
-        if known:
-            stop = self._jump(known[-1])
+        parent = trail[-1]
+        visits_of_parent = [n for n, visit in enumerate(self._visits) if visit.location == parent]
+        if visits_of_parent:
+            visit = self._jump(visits_of_parent[-1])
         else:
-            self.go(last_place, inside=False)
-            stop = self.here
+            self.go(parent, inside=False)
+            visit = self.here
         self._trail = trail
-        return stop
+        return visit
 
-    def _jump(self, at: int) -> Stop:
+    def _jump(self, at: int) -> Visit:
         self._before = self._at
         self._at = at
-        self._trail = [self.here.place]
+        self._trail = [self.here.location]
         return self.here

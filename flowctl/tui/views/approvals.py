@@ -66,10 +66,10 @@ class _InboxGrid(Grid):
 class Approvals(ListView):
     """A row for each call, oldest first."""
 
-    word = "approvals"
-    also = ("inbox",)
-    words = "Calls that wait for a decision"
-    none = "no call waits for a decision; `app.approval(...)` or `type: approval` holds calls"
+    view_name = "approvals"
+    aliases = ("inbox",)
+    summary = "Calls that wait for a decision"
+    empty_text = "no call waits for a decision; `app.approval(...)` or `type: approval` holds calls"
     kind = "approval"
 
     @staticmethod

@@ -238,13 +238,13 @@ def _editable(given: Value) -> str:
 class CallsView(ListView, Repeating):
     """A row for each call, newest first."""
 
-    word = "calls"
-    also = ()
-    none = "no calls on record; press `J` on a card in the graph, or enter `:send TASK JSON`"
-    words = "Recent calls: status, duration and errors"
+    view_name = "calls"
+    aliases = ()
+    empty_text = "no calls on record; press `J` on a card in the graph, or enter `:send TASK JSON`"
+    summary = "Recent calls: status, duration and errors"
     key = "9"
     kind = "call"
-    takes = takes_selectors = True
+    accepts_object = takes_selectors = True
 
     @staticmethod
     def actions() -> tuple[Action, ...]:
@@ -272,7 +272,7 @@ class CallsView(ListView, Repeating):
         Status, processor, run and version in the text filter apply to all calls, not only the
         listed ones.
         """
-        about = self.place.about
+        about = self.location.about
         text = self.grid.filter.text
         selected = CallFilter(network=self.selection().network)
         if about is not None:
@@ -291,11 +291,11 @@ class CallsView(ListView, Repeating):
     def reader(self) -> Read:
         """Read the newest of them."""
         self._last_filter = base = self.call_filter()
-        which = Selection(network=self.selection().network, rows=self._depth)
+        selection = Selection(network=self.selection().network, rows=self._depth)
         selectors = self.selectors()
 
         def read(control: Control) -> Board:
-            selected = replace(which, calls=selectors.applied(control, base))
+            selected = replace(selection, calls=selectors.applied(control, base))
             return board(in_order(kinds.page(control, "call", selected), _FIRST))
 
         return read
@@ -346,17 +346,17 @@ class CallsView(ListView, Repeating):
 
     def command(self) -> str:
         """Return the listing as a command."""
-        which = self.call_filter()
+        call_filter = self.call_filter()
         pairs = (
-            ("-n", which.network),
-            ("--processor", which.processor),
-            ("--socket", which.socket),
-            ("--run", which.run_id),
-            ("--status", ",".join(which.status)),
+            ("-n", call_filter.network),
+            ("--processor", call_filter.processor),
+            ("--socket", call_filter.socket),
+            ("--run", call_filter.run_id),
+            ("--status", ",".join(call_filter.status)),
         )
         words = (word for pair in pairs if pair[1] for word in pair)
         selectors = self.selectors()
-        version = () if selectors.ran_by else _version_option(which)
+        version = () if selectors.ran_by else _version_option(call_filter)
         return line("flowctl", "ls", "calls", *words, *version, *selectors.options())
 
 
@@ -394,11 +394,11 @@ def _running_note(call: Call, now: datetime) -> Span:
 class CallView(TextView, Repeating):
     """Everything about one call."""
 
-    word = "call"
-    words = "One call: failure, input, result and times"
+    view_name = "call"
+    summary = "One call: failure, input, result and times"
     wraps = True
     scopes = frozenset({"text", "object"})
-    needs = True
+    needs_object = True
 
     @staticmethod
     def actions() -> tuple[Action, ...]:
@@ -417,7 +417,7 @@ class CallView(TextView, Repeating):
 
     def reader(self) -> Read:
         """Read all records of the call."""
-        about = self.place.about
+        about = self.location.about
         assert about is not None
         return lambda control: queued.records(control, calls.find(control, about.name))
 
@@ -435,7 +435,7 @@ class CallView(TextView, Repeating):
 
     def target(self) -> Target | None:
         """Return the call, as it was read."""
-        about = self.place.about
+        about = self.location.about
         records = self.reading.value
         if about is None or not isinstance(records, CallRecords):
             return about
@@ -443,4 +443,6 @@ class CallView(TextView, Repeating):
 
     def command(self) -> str:
         """Return the same as a command."""
-        return line("flowctl", "show", "call", self.place.about.name if self.place.about else "")
+        return line(
+            "flowctl", "show", "call", self.location.about.name if self.location.about else ""
+        )

@@ -28,7 +28,7 @@ class Detail(TextView):
     """Details of one object; actions use the values of its sheet."""
 
     scopes = frozenset({"text", "object"})
-    needs = True
+    needs_object = True
 
     def reader(self) -> Read:
         """Read its sheet."""
@@ -48,8 +48,8 @@ class Detail(TextView):
 class Describe(Detail):
     """Details of one object as a sheet."""
 
-    word = "describe"
-    words = "All details of one object"
+    view_name = "describe"
+    summary = "All details of one object"
 
     def lines(self, value: Any) -> Sequence[Line]:
         """Return the sheet as lines."""
@@ -69,8 +69,8 @@ class Describe(Detail):
 class Yaml(Detail):
     """The document of one object, as YAML."""
 
-    word = "yaml"
-    words = "One object as YAML"
+    view_name = "yaml"
+    summary = "One object as YAML"
 
     def lines(self, value: Any) -> Sequence[Line]:
         """Return the document as lines, without its empty fields."""
@@ -85,15 +85,15 @@ class Yaml(Detail):
 class CommandOutput(TextView):
     """The output of a flowctl command or of another program, which ran once."""
 
-    word = "output"
-    words = "The output of a command"
-    needs = True
+    view_name = "output"
+    summary = "The output of a command"
+    needs_object = True
     period = 0.0
 
     def listen(self) -> None:
         """Wait for the end of the execution; nothing here starts another."""
-        assert self.place.execution is not None
-        self.place.execution.then(self._deliver)
+        assert self.location.execution is not None
+        self.location.execution.then(self._deliver)
 
     def lines(self, value: Any) -> Sequence[Line]:
         """Return the output as lines."""
@@ -129,8 +129,8 @@ class CommandOutput(TextView):
 
 
 def _about(view: TextView) -> Target:
-    assert view.place.about is not None
-    return view.place.about
+    assert view.location.about is not None
+    return view.location.about
 
 
 def sheet_lines(shown: Sheet, width: int = 0) -> list[Line]:

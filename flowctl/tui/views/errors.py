@@ -1,7 +1,7 @@
 """Failures grouped by socket and exception, with what they have in common, retry and delete.
 
-A row is a *group*, named `SOCKET EXCEPTION`. A group without an exception consists of dead letters
-whose calls are not recorded; actions on it go to the queue instead of the calls.
+Each row is one such group, named `SOCKET EXCEPTION`. A group without an exception consists of dead
+letters whose calls are not recorded; actions on it go to the queue instead of the calls.
 """
 
 from __future__ import annotations
@@ -38,13 +38,13 @@ from flowctl.tui.core.explanations import Explanations, ShownError
 from flowctl.tui.core.listview import ListView, with_task_names
 from flowctl.tui.core.selector_terms import Selectors, split_selectors
 from flowctl.tui.core.targets import Target, line
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.canvas import Canvas
 
 
 def _socket_and_exception(target: Target) -> tuple[str, str]:
-    socket, _, kind = target.name.partition(" ")
-    return socket, kind
+    socket, _, exception = target.name.partition(" ")
+    return socket, exception
 
 
 def _selectors_of(target: Target) -> Selectors:
@@ -60,8 +60,8 @@ def _calls_of(control: Control, target: Target, *, repeated: bool = False) -> li
 
 
 def _retry_group(control: Control, target: Target, _argument: str) -> str:
-    socket, kind = _socket_and_exception(target)
-    if not kind:
+    socket, exception = _socket_and_exception(target)
+    if not exception:
         dead = queues.find(control, address_of(target.network, socket), dead=True)
         count = sum(queues.retry(control, dead, []).values())
         message = f"{target.name}: {plural(count, 'call')} retried"
@@ -75,39 +75,39 @@ def _retry_group(control: Control, target: Target, _argument: str) -> str:
 
 
 def _retry_preview(control: Control, target: Target) -> list[Line]:
-    socket, kind = _socket_and_exception(target)
-    if kind:
+    socket, exception = _socket_and_exception(target)
+    if exception:
         return warning_lines(handled_failures.retry_warning(control, _calls_of(control, target)))
     dead = queues.find(control, address_of(target.network, socket), dead=True)
     return warning_lines(handled_failures.letters_warning(control, dead))
 
 
 def _delete_group(control: Control, target: Target, _argument: str) -> str:
-    socket, kind = _socket_and_exception(target)
-    if not kind:
+    socket, exception = _socket_and_exception(target)
+    if not exception:
         dead = queues.find(control, address_of(target.network, socket), dead=True)
         return f"{dead}: {plural(queues.purge(control, dead), 'message')} moved to the trash"
     failed = _calls_of(control, target, repeated=True)
     return f"{target.name}: {plural(removed_failures.remove(control, failed), 'failure')} deleted"
 
 
-def _command_line(verb: str, dead: str) -> Callable[[Target, str], str]:
+def _command_line(verb: str, queue_verb: str) -> Callable[[Target, str], str]:
     """Return a function for the equivalent command: `errors VERB`, or `queue DEAD` for letters."""
 
     def format_command(target: Target, _argument: str) -> str:
-        socket, kind = _socket_and_exception(target)
+        socket, exception = _socket_and_exception(target)
         scope = ["-n", target.network] if target.network else []
         confirmation = ["-y"] if verb == "rm" else []
-        if not kind:
+        if not exception:
             return line(
                 "flowctl",
                 "queue",
-                dead,
+                queue_verb,
                 dead_queue(queue_of(target.network, SocketName(socket))),
                 *confirmation,
             )
-        which = "--socket", socket, "--type", kind, *_selectors_of(target).options()
-        return line("flowctl", *scope, "errors", verb, *which, *confirmation)
+        filter_options = "--socket", socket, "--type", exception, *_selectors_of(target).options()
+        return line("flowctl", *scope, "errors", verb, *filter_options, *confirmation)
 
     return format_command
 
@@ -172,19 +172,19 @@ class Failures(ListView):
 
     DEFAULT_CSS = "Failures > .explanation { layer: content; height: 0; margin: 0 2 1 2; }"
 
-    word = "errors"
+    view_name = "errors"
     key = "!"
-    also = ("failures", "dead")
-    none = "no failures to repair; those that compositions have caught are in their runs"
-    words = "Failed calls by task and exception, with their inputs"
+    aliases = ("failures", "dead")
+    empty_text = "no failures to repair; those that compositions have caught are in their runs"
+    summary = "Failed calls by task and exception, with their inputs"
     kind = "failure"
-    shell = "errors"
+    shell_command = "errors"
     period = 2.0
     takes_selectors = True
     first_hints = ("failure.retry", "look.open", "look.trace", "prompt.filter")
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
         self._explanations = Explanations(self, self.read_again)
         self._panel = Canvas().add_class("explanation")
 
@@ -288,21 +288,23 @@ class Failures(ListView):
         """Open the calls of the group, or its dead letters if no call is recorded."""
         target = self.target()
         if target is not None:
-            kind = _socket_and_exception(target)[1]
+            exception = _socket_and_exception(target)[1]
             about = Target("failure", target.name, target.network)
             self.main_screen.navigation.go(
-                ViewPlace("calls" if kind else "peek", about, filter=self.selectors().terms()),
+                ViewLocation(
+                    "calls" if exception else "peek", about, filter=self.selectors().terms()
+                ),
                 inside=True,
             )
 
-    def do_open(self, word: str) -> None:
+    def do_open(self, view_name: str) -> None:
         """Open the calls instead of a detail sheet, and the run of the latest call."""
-        if word in ("describe", "yaml"):
+        if view_name in ("describe", "yaml"):
             self.do_enter()
-        elif word == "trace" and (call := self._latest()):
+        elif view_name == "trace" and (call := self._latest()):
             about = Target("call", call.id, call.network)
-            self.main_screen.navigation.go(ViewPlace(word, about), inside=True)
-        elif word == "trace":
+            self.main_screen.navigation.go(ViewLocation(view_name, about), inside=True)
+        elif view_name == "trace":
             self.main_screen.show_message("these calls are no longer on record", Tone.WARN)
         else:
-            super().do_open(word)
+            super().do_open(view_name)

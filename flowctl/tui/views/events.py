@@ -23,7 +23,7 @@ from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import switch
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 
 _ROWS = 500
 _EVENT = frozenset({"event"})
@@ -33,8 +33,8 @@ _CHANGE = frozenset({"change"})
 class EventList(ListView):
     """A table with the newest row first; while following, the cursor stays there."""
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
         self.following = True
 
     def show(self, value: Any, *, stale: bool) -> None:
@@ -90,13 +90,13 @@ class EventList(ListView):
 class Events(EventList):
     """A row for each event; Enter opens its object."""
 
-    word = "events"
-    also = ("feed",)
-    words = "Events, newest first; Tab shows the change history"
+    view_name = "events"
+    aliases = ("feed",)
+    summary = "Events, newest first; Tab shows the change history"
     key = '"'
     kind = "event"
-    none = "no events; daemons record here what they start, stop and notice"
-    takes = True
+    empty_text = "no events; daemons record here what they start, stop and notice"
+    accepts_object = True
 
     @staticmethod
     def actions() -> tuple[Action, ...]:
@@ -116,15 +116,15 @@ class Events(EventList):
 
     def reader(self) -> Read:
         """Read the newest events, of one object or of all."""
-        about = self.place.about
+        about = self.location.about
         scope = self.main_screen.network
         if about is None:
-            which = events.EventQuery(network=scope)
+            query = events.EventQuery(network=scope)
         elif about.kind == "network":
-            which = events.EventQuery(network=about.name)
+            query = events.EventQuery(network=about.name)
         else:
-            which = events.EventQuery(kind=about.kind, object=about.name, network=about.network)
-        return lambda control: _events(control, which)
+            query = events.EventQuery(kind=about.kind, object=about.name, network=about.network)
+        return lambda control: _events(control, query)
 
     def do_enter(self) -> None:
         """Open the object of the event."""
@@ -136,7 +136,7 @@ class Events(EventList):
         name = str(row.document["object"])
         if is_kind(kind):
             about = Target(kind, name, str(row.document.get("network") or ""))
-            self.main_screen.navigation.go(ViewPlace("describe", about), inside=True)
+            self.main_screen.navigation.go(ViewLocation("describe", about), inside=True)
         else:
             self.main_screen.navigation.do_open("describe")
 
@@ -155,12 +155,12 @@ def _events(control: Control, which: events.EventQuery) -> Board:
 class History(EventList):
     """A row for each change with its command."""
 
-    word = "history"
-    also = ("journal", "changes")
-    words = "Changes made by users, with command; undo and redo"
+    view_name = "history"
+    aliases = ("journal", "changes")
+    summary = "Changes made by users, with command; undo and redo"
     kind = "change"
-    shell = "history"
-    none = "no changes; every change of a user is listed here with its command"
+    shell_command = "history"
+    empty_text = "no changes; every change of a user is listed here with its command"
 
     @staticmethod
     def actions() -> tuple[Action, ...]:

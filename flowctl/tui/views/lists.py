@@ -7,14 +7,14 @@ from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.view import View
 
 
-def _listing(kind_word: str, sentence: str, none: str = "") -> type[View]:
+def _listing(kind_name: str, description: str, empty_text: str = "") -> type[View]:
     class Listing(ListView):
-        word = plural_of(kind_word)
-        words = sentence
-        kind = kind_word
+        view_name = plural_of(kind_name)
+        summary = description
+        kind = kind_name
 
-    Listing.none = none
-    Listing.__name__ = Listing.__qualname__ = plural_of(kind_word).capitalize()
+    Listing.empty_text = empty_text
+    Listing.__name__ = Listing.__qualname__ = plural_of(kind_name).capitalize()
     return Listing
 
 

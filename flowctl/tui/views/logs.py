@@ -30,7 +30,7 @@ from flowctl.tui.core.selector_terms import Selectors, split_selectors
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.targets import line as command_line
 from flowctl.tui.core.textview import SearchableView
-from flowctl.tui.core.view_history import FORMER_LIFE, ViewPlace
+from flowctl.tui.core.view_history import FORMER_LIFE, ViewLocation
 from flowctl.tui.widgets.pager import pattern_of
 from flowctl.tui.widgets.panels import Chooser
 from flowctl.tui.widgets.scroll import Scroll
@@ -48,18 +48,18 @@ _STAMPS = {"time": "full", "full": "none", "none": "time"}
 class Logs(SearchableView):
     """All logs, or those of one object."""
 
-    word = "logs"
-    also = ("log",)
-    words = "Logs of daemons, workers and functions on all hosts"
-    takes = True
+    view_name = "logs"
+    aliases = ("log",)
+    summary = "Logs of daemons, workers and functions on all hosts"
+    accepts_object = True
     period = 0.5
 
     @staticmethod
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
 
-        def action(name: str, key: str, words: str, call: Callable[[Logs], None]) -> Action:
-            return Action(name, (key,), words, Group.LOGS, "logs", handler=on(Logs, call))
+        def action(name: str, key: str, summary: str, call: Callable[[Logs], None]) -> Action:
+            return Action(name, (key,), summary, Group.LOGS, "logs", handler=on(Logs, call))
 
         return (
             action("logs.run", "enter", "open the run of a line", lambda view: view.do_run()),
@@ -104,13 +104,13 @@ class Logs(SearchableView):
             ),
         )
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
         self.body = self.scroll = Scroll()
         self.since = "all"
         self._tags: tuple[str, ...] = ()
         """The tags in the search: only lines of their runs are read."""
-        self._former = place.filter == FORMER_LIFE
+        self._former = location.filter == FORMER_LIFE
         """Whether to scroll to the previous start of the worker after the first lines."""
         self.dropped = 0
         self._meter = LineRateMeter()
@@ -126,7 +126,7 @@ class Logs(SearchableView):
 
     def names(self) -> tuple[str, ...]:
         """Return the names that lines are filtered by."""
-        about = self.place.about
+        about = self.location.about
         if about is not None:
             return (about.name,)
         return (self.main_screen.network,) if self.main_screen.network else ()
@@ -135,7 +135,7 @@ class Logs(SearchableView):
         """Follow the logs."""
         seconds = SINCE[self.since]
         since = self.main_screen.now() - timedelta(seconds=seconds) if seconds else None
-        about = self.place.about
+        about = self.location.about
         network = about.network if about else self.main_screen.network
         tail = MergedLogs(Filter(names=self.names(), since=since, network=network, tags=self._tags))
         return partial(poll_with_tags, tail)
@@ -192,7 +192,7 @@ class Logs(SearchableView):
         return self.heading()
 
     def _whose(self) -> str:
-        about = self.place.about
+        about = self.location.about
         screen = self.main_screen
         if about is not None:
             return f"{screen.words.of(about.kind)} {about.address}"
@@ -339,8 +339,8 @@ class Logs(SearchableView):
         self.main_screen.open_panel(Chooser("Open the run of a line", options))
 
     def _open_run(self, entry: LogLine) -> None:
-        place = ViewPlace("trace", Target("call", entry.call_id))
-        self.main_screen.navigation.go(place, inside=True)
+        location = ViewLocation("trace", Target("call", entry.call_id))
+        self.main_screen.navigation.go(location, inside=True)
 
     # Format
 

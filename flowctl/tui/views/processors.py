@@ -10,9 +10,9 @@ from flowctl.tui.core.listview import ListView
 class Processors(ListView):
     """A row for each processor."""
 
-    word = "processors"
-    also = ()
-    words = "Processors: desired and running concurrency, errors"
+    view_name = "processors"
+    aliases = ()
+    summary = "Processors: desired and running concurrency, errors"
     key = "^"
     kind = "processor"
 

@@ -1,6 +1,6 @@
 """The messages of a queue, read without removing them, and the page of one message.
 
-The place of a message's page is named `QUEUE ID`. A group of failures is named `SOCKET EXCEPTION`,
+The target of a message's page is named `QUEUE ID`. A group of failures is named `SOCKET EXCEPTION`,
 and stands here for all dead letters of that socket.
 """
 
@@ -30,7 +30,7 @@ from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.textview import TextView
 from flowctl.tui.core.view import View, opens
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 
 ROWS = 200
 """The maximum number of messages that are listed, oldest first."""
@@ -123,38 +123,38 @@ class Peeked:
 class AboutMessages(View):
     """Shared by the views of messages."""
 
-    def do_open(self, word: str) -> None:
+    def do_open(self, view_name: str) -> None:
         """Open the page of a message instead of a detail sheet."""
-        if word in ("describe", "yaml"):
+        if view_name in ("describe", "yaml"):
             self.do_enter()
-        elif word == "trace":
+        elif view_name == "trace":
             self.do_trace()
         else:
-            super().do_open(word)
+            super().do_open(view_name)
 
     def do_enter(self) -> None:
         """Open the selected message."""
         target = self.target()
         if target is not None and target.kind == "message":
             about = Target("message", f"{_queue(target)} {target.name}", target.network)
-            self.main_screen.navigation.go(ViewPlace("message", about), inside=True)
+            self.main_screen.navigation.go(ViewLocation("message", about), inside=True)
 
     def do_trace(self) -> None:
         """Open the run of the message."""
         target = self.target()
         run = str(target.document.get("run_id", "")) if target else ""
         if run:
-            self.main_screen.navigation.go(ViewPlace("trace", Target("run", run)), inside=True)
+            self.main_screen.navigation.go(ViewLocation("trace", Target("run", run)), inside=True)
 
 
 class Messages(ListView, AboutMessages):
     """A row for each message, oldest first."""
 
-    word = "peek"
-    none = "no messages"
-    words = "Messages in a queue, oldest first; none is removed"
+    view_name = "peek"
+    empty_text = "no messages"
+    summary = "Messages in a queue, oldest first; none is removed"
     kind = "message"
-    needs = True
+    needs_object = True
     period = 0.0
 
     @staticmethod
@@ -176,7 +176,7 @@ class Messages(ListView, AboutMessages):
 
     def reader(self) -> Read:
         """Read the queue once: reading is expensive for the broker, so only `r` repeats it."""
-        about = self.place.about
+        about = self.location.about
         assert about is not None
         return lambda control: peek(control, about)
 
@@ -217,11 +217,11 @@ class Messages(ListView, AboutMessages):
 class MessageView(TextView, AboutMessages):
     """One message with its formatted body."""
 
-    word = "message"
-    words = "One message: its properties and its body"
+    view_name = "message"
+    summary = "One message: its properties and its body"
     wraps = True
     scopes = frozenset({"text", "object"})
-    needs = True
+    needs_object = True
     period = 0.0
 
     def reader(self) -> Read:
@@ -236,8 +236,8 @@ class MessageView(TextView, AboutMessages):
 
     def address(self) -> tuple[QueueName, str]:
         """Return its queue and its id."""
-        assert self.place.about is not None
-        queue, _, name = self.place.about.name.partition(" ")
+        assert self.location.about is not None
+        queue, _, name = self.location.about.name.partition(" ")
         return QueueName(queue), name
 
     def lines(self, value: Any) -> Sequence[Line]:

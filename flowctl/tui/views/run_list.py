@@ -53,19 +53,19 @@ from flowctl.tui.core.confirmation import warning_lines
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.selector_terms import split_selectors
 from flowctl.tui.core.targets import Target, line
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.canvas import Canvas
 
 ROWS = 200
-_TERM = re.compile(r"(?<!\S)(status=|waits=|task=|age<|age>)(\S*)")
-_OPTIONS = {
+_DATABASE_TERM = re.compile(r"(?<!\S)(status=|waits=|task=|age<|age>)(\S*)")
+_OPTION_OF_TERM = {
     "status=": "--status",
     "waits=": "--waits",
     "task=": "--task",
     "age<": "--since",
     "age>": "--before",
 }
-_WITH_LISTS = ("status=", "waits=")
+_TERMS_WITH_LISTS = ("status=", "waits=")
 _PRESETS = {
     "all": "",
     "to approve": "waits=approval",
@@ -74,7 +74,7 @@ _PRESETS = {
 }
 _SUMMARY_ROWS = 18
 _SHORTEST_ID = 6
-_PREVIEWED = 5
+_MAX_PREVIEWED = 5
 """Values of approvals that a confirmation shows for each run."""
 _RUN = frozenset({"run"})
 
@@ -89,21 +89,21 @@ def _has_failed(target: Target) -> bool:
 
 
 def _awaits_decision(target: Target) -> bool:
-    return bool(_undecided(target))
+    return bool(_shown_approvals(target))
 
 
-def _described(target: Target, key: str, noun: str) -> str:
+def _count_and_tags(target: Target, key: str, noun: str) -> str:
     """Return how many calls an action concerns, and the tags by which the user knows the run."""
     value = target.document.get(key)
     number = len(value) if isinstance(value, Sequence) else value
     tags = target.document.get("tags")
     values = map(str, tags.values()) if isinstance(tags, Mapping) else ()
-    words = [plural(number, noun) if number else "", one_line(" ".join(values), 24)]
-    return printable(", ".join(filter(None, words)))
+    texts = [plural(number, noun) if number else "", one_line(" ".join(values), 24)]
+    return printable(", ".join(filter(None, texts)))
 
 
 def _cancel_warning(target: Target) -> str:
-    described = _described(target, "open", "open call")
+    described = _count_and_tags(target, "open", "open call")
     if failed := target.document.get("failed"):
         return f"{described}; gives up {plural(failed, 'failed call')}".removeprefix("; ")
     return described
@@ -118,7 +118,8 @@ def _cancel_all(
 ) -> list[str | FlowError]:
     outcomes = run_cancellations.cancel_runs(control, [target.name for target in targets], advance)
     return [
-        gone if isinstance(gone, FlowError) else describe_cancellation(gone) for gone in outcomes
+        outcome if isinstance(outcome, FlowError) else describe_cancellation(outcome)
+        for outcome in outcomes
     ]
 
 
@@ -140,15 +141,15 @@ def _retry_preview(control: Control, target: Target) -> list[Line]:
     return [row for warning in warnings for row in warning_lines(warning)]
 
 
-def _undecided(target: Target) -> Sequence[str]:
+def _shown_approvals(target: Target) -> Sequence[str]:
     """Return the approvals that the row named: the user has not seen those that came later."""
     shown: Sequence[str] = target.document.get("approvals", ())
     return shown
 
 
 def _decision_preview(control: Control, target: Target) -> list[Line]:
-    call_ids = _undecided(target)
-    inputs = run_list.inputs(control, call_ids[:_PREVIEWED])
+    call_ids = _shown_approvals(target)
+    inputs = run_list.inputs(control, call_ids[:_MAX_PREVIEWED])
     lines = [
         text_line((f"{call_id[:12]}  ", Tone.NAME), one_line(text, 56))
         for call_id, text in sorted(summarize(inputs).items())
@@ -160,23 +161,23 @@ def _decision_preview(control: Control, target: Target) -> list[Line]:
 
 def _decision(verb: str, key: str, verdict: Verdict) -> Action:
     def decide(control: Control, target: Target, _argument: str) -> str:
-        call_ids = _undecided(target)
+        call_ids = _shown_approvals(target)
         notes = run_calls.decide(control, call_ids, verdict)
         decided = len(call_ids) - len(notes)
         return "; ".join([f"run {target.name[:12]}: {plural(decided, 'call')} {verdict}", *notes])
 
     def arguments(target: Target, _argument: str) -> Sequence[str]:
-        return [call_id[:12] for call_id in _undecided(target)]
+        return [call_id[:12] for call_id in _shown_approvals(target)]
 
     effect = Effect(
         command(verb, arguments),
         decide,
         verb,
-        warning=lambda target: _described(target, "approvals", "approval"),
+        warning=lambda target: _count_and_tags(target, "approvals", "approval"),
         preview=_decision_preview,
     )
-    words = f"{verb} the calls of the run that wait for a decision"
-    return change(f"run.{verb}", key, words, Danger.MODERATE, effect, _awaits_decision)
+    summary = f"{verb} the calls of the run that wait for a decision"
+    return change(f"run.{verb}", key, summary, Danger.MODERATE, effect, _awaits_decision)
 
 
 CHANGES = (
@@ -203,7 +204,7 @@ CHANGES = (
             command("errors retry --run"),
             _retry,
             "retry",
-            warning=lambda target: _described(target, "failed", "failed call"),
+            warning=lambda target: _count_and_tags(target, "failed", "failed call"),
             preview=_retry_preview,
         ),
         _has_failed,
@@ -246,18 +247,22 @@ def _run_filter(terms: Sequence[tuple[str, str]], calls: CallFilter, now: dateti
 
 
 def _find(
-    control: Control, which: RunFilter, word: str, tasks: Collection[str]
+    control: Control, run_filter: RunFilter, search_word: str, tasks: Collection[str]
 ) -> run_list.RunPage:
     """Return the runs that have a word as their tag or task, or else all."""
-    narrower = [structs.replace(which.calls, tags=(*which.calls.tags, word))] if word else []
-    if word in tasks and not which.calls.socket:
-        narrower.append(structs.replace(which.calls, socket=word))
+    narrower = (
+        [structs.replace(run_filter.calls, tags=(*run_filter.calls.tags, search_word))]
+        if search_word
+        else []
+    )
+    if search_word in tasks and not run_filter.calls.socket:
+        narrower.append(structs.replace(run_filter.calls, socket=search_word))
     for calls in narrower:
-        narrowed = structs.replace(which, calls=calls)
+        narrowed = structs.replace(run_filter, calls=calls)
         with suppress(InvalidInput):  # several apps have such a task
             if (page := run_list.newest(control, narrowed, ROWS)).runs:
                 return page
-    return run_list.newest(control, which, ROWS)
+    return run_list.newest(control, run_filter, ROWS)
 
 
 def _by_start(runs: Sequence[ListedRun]) -> list[ListedRun]:
@@ -266,30 +271,33 @@ def _by_start(runs: Sequence[ListedRun]) -> list[ListedRun]:
 
 
 def _tones(run: ListedRun, row: Row, listed: Board) -> tuple[Tone, ...]:
-    own = {
+    tone_of_column = {
         "id": Tone.DIM,
         "task": Tone.NAME,
         "progress": Tone.NOTE if run.status in OPEN else Tone.DIM,
         "note": run_lists.note_tone(run),
     }
     pairs = zip(listed.columns, row.tones, strict=True)
-    return tuple(own.get(column.key, tone) for column, tone in pairs)
+    return tuple(tone_of_column.get(column.key, tone) for column, tone in pairs)
 
 
-def _searched_text(run: ListedRun, row: Row, word: str) -> str:
-    """Return what filters search. It has the ID only for its beginning: most contain `b2`."""
-    is_named = len(word) >= _SHORTEST_ID and run.id.startswith(word)
+def _searched_text(run: ListedRun, row: Row, search_word: str) -> str:
+    """Return the text that filters search.
+
+    It has the ID only if that begins with the search word, since most IDs contain a word like `b2`.
+    """
+    is_named = len(search_word) >= _SHORTEST_ID and run.id.startswith(search_word)
     tags = (f"{tag.name}={tag.value}" for tag in run.tags)
     return "\n".join([row.text.removeprefix(run.id[:12]), *tags, run.id if is_named else ""])
 
 
-def _board(runs: Sequence[ListedRun], table: Table, word: str) -> Board:
+def _board(runs: Sequence[ListedRun], table: Table, search_word: str) -> Board:
     listed = board(table)
     rows = [
         replace(
             row,
             tones=_tones(run, row, listed),
-            text=_searched_text(run, row, word),
+            text=_searched_text(run, row, search_word),
         )
         for row, run in zip(listed.rows, runs, strict=True)
     ]
@@ -301,20 +309,20 @@ class Runs(ListView):
 
     DEFAULT_CSS = "Runs > .summary { layer: content; height: 0; margin: 0 2 1 2; }"
 
-    word = "runs"
+    view_name = "runs"
     key = "$"
-    also = ("traces",)
-    words = "Runs: status, tags, progress, and what each waits for"
-    none = "no runs on record; `flowctl send TASK` starts one"
+    aliases = ("traces",)
+    summary = "Runs: status, tags, progress, and what each waits for"
+    empty_text = "no runs on record; `flowctl send TASK` starts one"
     kind = "run"
     takes_selectors = True
     first_hints = ("run.approve", "run.retry", "look.open", "runs.preset", "prompt.filter")
     filter_hint = "b2  status=failed  waits=approval  tag=order=7  task=price  age>1h"
     period = 2.0
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
-        self._panel = Canvas().add_class("summary")
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
+        self._summary_panel = Canvas().add_class("summary")
         self._width = 0
 
     @staticmethod
@@ -355,12 +363,14 @@ class Runs(ListView):
     def compose(self) -> Iterator[Widget]:
         """Add the summary."""
         yield from super().compose()
-        yield self._panel
+        yield self._summary_panel
 
-    def _terms(self) -> list[tuple[str, str]]:
-        return [(key, value) for key, value in _TERM.findall(self.grid.filter.text) if value]
+    def _database_terms(self) -> list[tuple[str, str]]:
+        return [
+            (key, value) for key, value in _DATABASE_TERM.findall(self.grid.filter.text) if value
+        ]
 
-    def _word(self) -> str:
+    def _search_word(self) -> str:
         """Return the rest of the filter if it may be a tag, or the value of one."""
         rest = self.column_terms(split_selectors(self.grid.filter.text)[1]).strip()
         if rest in STATUS_NAMES:  # a run with such a tag must not hide those with this status
@@ -371,16 +381,16 @@ class Runs(ListView):
         """Read the runs, and the inputs for their summaries."""
         base = CallFilter(network=self.selection().network)
         selectors = self.selectors()
-        terms = self._terms()
-        word = self._word()
+        terms = self._database_terms()
+        search_word = self._search_word()
         self._width = width = self.size.width or self.app.size.width
 
         def read(control: Control) -> _Reading:
             now = control.clock.now()
             names = task_names.short_names(control, base.network)
             try:
-                which = _run_filter(terms, selectors.applied(control, base), now)
-                page = _find(control, which, word, names.values())
+                run_filter = _run_filter(terms, selectors.applied(control, base), now)
+                page = _find(control, run_filter, search_word, names.values())
                 note = run_list.CUT if page.is_cut else ""
             except (InvalidInput, NotFound) as error:  # the user may still be typing
                 page = run_list.RunPage([], is_cut=False)
@@ -389,7 +399,7 @@ class Runs(ListView):
             table = run_lists.runs(runs, now, width=width)
             call_ids = [call_id for run in runs for call_id in run_lists.calls_with_inputs(run)]
             return _Reading(
-                _board(runs, wording.table(control, table, base.network), word),
+                _board(runs, wording.table(control, table, base.network), search_word),
                 {run.id: run for run in runs},
                 run_list.inputs(control, call_ids),
                 names,
@@ -412,23 +422,23 @@ class Runs(ListView):
 
     def search(self, text: str) -> None:
         """Filter the rows, and read those that the new filter selects."""
-        before = self._terms(), self._word()
+        before = self._database_terms(), self._search_word()
         super().search(text)
-        if (self._terms(), self._word()) != before:
+        if (self._database_terms(), self._search_word()) != before:
             self.read_again()
 
     def column_terms(self, text: str) -> str:
         """Omit the terms that the database applies."""
-        return _TERM.sub("", text)
+        return _DATABASE_TERM.sub("", text)
 
     def ignored_terms(self, text: str) -> list[str]:
         """Add the terms without a value, and those that a later one replaces."""
-        terms = _TERM.findall(text)
+        terms = _DATABASE_TERM.findall(text)
         last = dict(terms)
         ignored = [
             key + value
             for key, value in terms
-            if not value or (key not in _WITH_LISTS and value != last[key])
+            if not value or (key not in _TERMS_WITH_LISTS and value != last[key])
         ]
         return [*super().ignored_terms(text), *ignored]
 
@@ -448,14 +458,14 @@ class Runs(ListView):
     def do_approvals(self) -> None:
         """Open the approvals of the selected run."""
         if run := self.target():
-            place = ViewPlace("approvals", filter=f"run_id={run.name}")
-            self.main_screen.navigation.go(place, inside=True)
+            location = ViewLocation("approvals", filter=f"run_id={run.name}")
+            self.main_screen.navigation.go(location, inside=True)
 
     def do_failures(self) -> None:
         """Open the failed calls of the selected run."""
         if run := self.target():
-            place = ViewPlace("calls", Target("run", run.name), filter="status=failed")
-            self.main_screen.navigation.go(place, inside=True)
+            location = ViewLocation("calls", Target("run", run.name), filter="status=failed")
+            self.main_screen.navigation.go(location, inside=True)
 
     def heading(self) -> list[Span]:
         """Add the presets, and why runs may be missing."""
@@ -480,7 +490,7 @@ class Runs(ListView):
             return note
         if reading and reading.has_more and self.grid.filter.text and not self.grid.filter.note:
             return f"none of the newest {ROWS} runs matches; a tag, task= and status= search all"
-        if self._terms() and not self.grid.board.rows:
+        if self._database_terms() and not self.grid.board.rows:
             return f"no run matches {self.grid.filter.text}; `Esc` clears the filter"
         return super().empty_reason()
 
@@ -493,13 +503,13 @@ class Runs(ListView):
 
     def paint_frame(self) -> None:
         """Summarize the selected run below the list."""
-        if self._panel.is_attached:
+        if self._summary_panel.is_attached:
             width, height = self.size
             # A fixed height keeps the rows in their places while the cursor moves.
             room = max(height // 3, min(height - len(self.grid.rows) - 5, _SUMMARY_ROWS))
             lines = run_lists.fitted(self._summary(width - 4), width - 4, room)
-            self._panel.styles.height = room if lines else 0
-            self._panel.paint(lines)
+            self._summary_panel.styles.height = room if lines else 0
+            self._summary_panel.paint(lines)
         super().paint_frame()
 
     def _summary(self, width: int) -> list[Line]:
@@ -515,8 +525,8 @@ class Runs(ListView):
         """Return the listing as a command."""
         options = [
             word
-            for key, text in self._terms()
-            for value in (text.split(",") if key in _WITH_LISTS else [text])
-            for word in (_OPTIONS[key], value)
+            for key, text in self._database_terms()
+            for value in (text.split(",") if key in _TERMS_WITH_LISTS else [text])
+            for word in (_OPTION_OF_TERM[key], value)
         ]
         return " ".join(filter(None, [super().command(), line(*options)]))

@@ -18,15 +18,15 @@ from flowctl.tui.core.targets import line
 class FoundRuns(ListView):
     """The runs that match tags or a key, updated while they move."""
 
-    word = "find"
-    words = "Runs by a tag or key, and where each is now"
+    view_name = "find"
+    summary = "Runs by a tag or key, and where each is now"
     kind = "run"
-    needs = True
+    needs_object = True
     period = 2.0
 
     @property
     def _terms(self) -> list[str]:
-        return shlex.split(self.place.about.name) if self.place.about else []
+        return shlex.split(self.location.about.name) if self.location.about else []
 
     def reader(self) -> Read:
         """Search; only the first read searches queues, which disturbs RabbitMQ's consumers."""

@@ -87,10 +87,10 @@ def _is_paused(target: Target) -> bool:
 class Schedules(ListView):
     """A row for each schedule."""
 
-    word = "schedules"
-    also = ("cron",)
-    none = "no schedules; `flowctl schedule set` or `cron` and `every` in a recipe add one"
-    words = "Schedules: next and last call, input, state"
+    view_name = "schedules"
+    aliases = ("cron",)
+    empty_text = "no schedules; `flowctl schedule set` or `cron` and `every` in a recipe add one"
+    summary = "Schedules: next and last call, input, state"
     kind = "schedule"
 
     @staticmethod

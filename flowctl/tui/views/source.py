@@ -28,7 +28,7 @@ from flowctl.tui.core.browser import Browser
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.dashboard import Sheet, Tile
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 
 _MOST_LINES = 3000
 _HEADERS = ("diff --git ", "index ")
@@ -55,14 +55,14 @@ class SourceReading:
 class SourceView(Browser):
     """The repository is fetched once, in a separate thread, so a slow one delays nothing else."""
 
-    word = "source"
-    also = ("commits",)
-    words = "Commits and tags of a git source, their code, and which one runs"
-    needs = True
+    view_name = "source"
+    aliases = ("commits",)
+    summary = "Commits and tags of a git source, their code, and which one runs"
+    needs_object = True
     period = 2.0
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
         self._history: GitHistory | None = None
         self._commits: dict[str, Commit] = {}
         self._fetched: object = None
@@ -86,7 +86,7 @@ class SourceView(Browser):
 
     def reader(self) -> Read:
         """Read the source, its workers, and the code of the selected commit."""
-        about = self.place.about
+        about = self.location.about
         history = self._history
         last = self._seen
         commit = self._commit.id if self._commit else ""
@@ -105,11 +105,13 @@ class SourceView(Browser):
                 Target("processor", processor.name, processor.network), source, running
             )
             if history and commit:
-                known = (
+                reusable = (
                     last if last and (last.commit, last.current) == (commit, new.current) else None
                 )
                 texts = (
-                    (known.code, known.changes) if known else _texts(history, new.current, commit)
+                    (reusable.code, reusable.changes)
+                    if reusable
+                    else _texts(history, new.current, commit)
                 )
                 new = SourceReading(new.processor, source, running, commit, *texts)
             last = new
@@ -225,9 +227,9 @@ def _texts(history: GitHistory, current: str, commit: str) -> tuple[list[Line], 
         for row in history.changes(current, commit).split("\n")[:-1]
         if not row.startswith(_HEADERS)
     ]
-    more = (
+    omitted_lines = (
         [line((f"and {len(rows) - _MOST_LINES:,} more lines", Tone.DIM))]
         if rows[_MOST_LINES:]
         else []
     )
-    return code, [*(with_tone(row, row[:1]) for row in rows[:_MOST_LINES]), *more]
+    return code, [*(with_tone(row, row[:1]) for row in rows[:_MOST_LINES]), *omitted_lines]

@@ -1,4 +1,4 @@
-"""One run as a folded timeline; `model/calls/run_nodes.py` defines the terms."""
+"""One run as a folded timeline of the nodes in `model/calls/run_nodes.py`."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view import opens
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.grid import Grid
 
 _LEAST_BELOW = 5
@@ -76,18 +76,18 @@ class TimelineGrid(Grid):
         self.paint(shown[:height])
 
 
-def _action(name: str, key: str, words: str, call: Callable[[Trace], None]) -> Action:
+def _action(name: str, key: str, summary: str, call: Callable[[Trace], None]) -> Action:
     kinds = frozenset({"", "run", "call", "approval"})  # on other kinds, `s` shows charts
     handler = on(Trace, call)
-    return Action(f"trace.{name}", (key,), words, Group.MOVE, "trace", kinds, handler=handler)
+    return Action(f"trace.{name}", (key,), summary, Group.MOVE, "trace", kinds, handler=handler)
 
 
 class Trace(ListView):
     """The calls of a run on one time scale, updated while they run."""
 
-    word = "trace"
-    words = "One run as a timeline: what failed, what waits, and what took the time"
-    needs = True
+    view_name = "trace"
+    summary = "One run as a timeline: what failed, what waits, and what took the time"
+    needs_object = True
     signs = SIGNS
     filter_hint = "text in an input or an error, a task, or a status"
     first_hints = (
@@ -117,10 +117,10 @@ class Trace(ListView):
             _action("slowest", "s", "go to the call that took longest", lambda v: v.do_slowest()),
         )
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
-        assert place.about is not None
-        self._reader = RunReader(place.about.name)
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
+        assert location.about is not None
+        self._reader = RunReader(location.about.name)
         self._unfolding = Unfolding()
         self._targets: Sequence[RunNode] = ()
         self._selected: str | None = None
@@ -293,7 +293,7 @@ class Trace(ListView):
 
     def apply_user_config(self) -> None:
         """Report that settings of `views.toml` have no effect here."""
-        look = self.main_screen.cockpit.user_config.layouts.of(self.word)
+        look = self.main_screen.cockpit.user_config.layouts.of(self.view_name)
         if look.columns or look.sort:
             self.main_screen.show_message(f"views.toml: {_FIXED_LAYOUT}", Tone.WARN)
 
@@ -333,12 +333,12 @@ class Trace(ListView):
     def heading(self) -> list[Span]:
         """Show the totals of the run, and what the search has found."""
         if (run := self._run) is None:
-            return [Span(self.words)]
+            return [Span(self.summary)]
         spans = [Span(f"run {run.state.id[:12]}", Tone.STRONG)]
         if self._unfolding.search:
             spans += [Span("  /"), Span(self._unfolding.search, Tone.MATCH)]
-            more = "+" if run.has_more_matches else ""
-            spans.append(Span(f"  {len(self._targets):,}{more} found", Tone.DIM))
+            plus_sign = "+" if run.has_more_matches else ""
+            spans.append(Span(f"  {len(self._targets):,}{plus_sign} found", Tone.DIM))
         if self._unfolding.only_problems:
             spans.append(Span("  problems only", Tone.WARN))
         if self.grid.marks:
@@ -350,7 +350,7 @@ class Trace(ListView):
 
     def command(self) -> str:
         """Return the same as a command."""
-        name = self.place.about.name if self.place.about else ""
+        name = self.location.about.name if self.location.about else ""
         search = ["--find", self._unfolding.search] if self._unfolding.search else []
         return targets.line("flowctl", "trace", name, *search)
 
@@ -362,7 +362,7 @@ class Trace(ListView):
         """Restore a state returned by `memory`."""
         self.grid.remembered = memory.get("key", "")
         self._moves_to_target = not self.grid.remembered
-        self._unfolding = memory.get("unfolding", Unfolding(search=self.place.filter))
+        self._unfolding = memory.get("unfolding", Unfolding(search=self.location.filter))
         self.grid.filter = Filter(text=self._unfolding.search)
         self.grid.faults = self._unfolding.only_problems
 

@@ -26,11 +26,11 @@ _MOST_RETRIED = 100_000
 class Versions(ListView):
     """A row for each version, newest first."""
 
-    word = "versions"
-    words = "Versions of networks: who changed what and why, compare, restore"
-    none = "no versions; every change of a recipe makes one"
+    view_name = "versions"
+    summary = "Versions of networks: who changed what and why, compare, restore"
+    empty_text = "no versions; every change of a recipe makes one"
     kind = "version"
-    takes = True
+    accepts_object = True
     period = 2.0
 
     @staticmethod
@@ -51,16 +51,16 @@ class Versions(ListView):
 
     def command(self) -> str:
         """Return the same as a command."""
-        about = self.place.about
+        about = self.location.about
         return line("flowctl", "versions", about.address) if about else super().command()
 
 
-def _decision(verb: str, key: str, words: str, state: RolloutState) -> Action:
+def _decision(verb: str, key: str, summary: str, state: RolloutState) -> Action:
     def decide(control: Control, target: Target, _argument: str) -> str:
         return sentence(rollouts.end(control, target.name, state))
 
-    effect = Effect(command(f"rollout {verb}"), decide, verb, whole=True)
-    return change(f"rollout.{verb}", key, words, Danger.MODERATE, effect, _is_active)
+    effect = Effect(command(f"rollout {verb}"), decide, verb, is_atomic=True)
+    return change(f"rollout.{verb}", key, summary, Danger.MODERATE, effect, _is_active)
 
 
 def _failures(control: Control, target: Target) -> list[Call]:
@@ -89,10 +89,10 @@ def _is_active(target: Target) -> bool:
 class Rollouts(ListView):
     """A row for each rollout, newest first."""
 
-    word = "rollouts"
-    also = ("canaries",)
-    words = "Rollouts of canaries: both versions, and the verdict"
-    none = "no rollouts; `flowctl apply --canary 10%` begins one"
+    view_name = "rollouts"
+    aliases = ("canaries",)
+    summary = "Rollouts of canaries: both versions, and the verdict"
+    empty_text = "no rollouts; `flowctl apply --canary 10%` begins one"
     kind = "rollout"
 
     @staticmethod

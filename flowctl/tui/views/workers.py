@@ -15,16 +15,18 @@ from flowctl.tui.core.listview import ListView
 class Workers(ListView):
     """A row for each worker."""
 
-    word = "workers"
-    words = "Worker processes: host, state, memory, calls"
+    view_name = "workers"
+    summary = "Worker processes: host, state, memory, calls"
     kind = "worker"
-    none = "no workers; agents start them for running processors, and `1` shows what prevents it"
+    empty_text = (
+        "no workers; agents start them for running processors, and `1` shows what prevents it"
+    )
 
     def reader(self) -> Read:
         """Read the workers, and the state of a processor without any."""
         kind = self.kind
         which = self.selection()
-        about = self.place.about
+        about = self.location.about
 
         def read(control: Control) -> Board:
             listed = board(page(control, kind, which))

@@ -272,8 +272,8 @@ def serve(
     os.environ.update(environment)
     with listen(options.host, options.port) as listener:
         name, port = listener.getsockname()[:2]
-        place = f"[{name}]" if ":" in name else name
-        on_ready(f"{'https' if context else 'http'}://{place}:{port}/")
+        url_host = f"[{name}]" if ":" in name else name
+        on_ready(f"{'https' if context else 'http'}://{url_host}:{port}/")
         server = SharedServer(words, options, control)
         web.run_app(
             server.application(), sock=listener, ssl_context=context, print=None, access_log=None

@@ -3,8 +3,8 @@
 Textual's table repaints itself completely for each changed cell, which takes 12 kB instead of a few
 hundred bytes per second.
 
-A `Line` consists of spans: texts with a *tone*, a meaning such as `WARN` that the theme maps to a
-style. The `over` of a line is painted above its tones, and that of a canvas below them.
+A `Line` consists of spans: texts with a `Tone` such as `WARN`, which the theme maps to a style. The
+`over` of a line is painted above its tones, and that of a canvas below them.
 """
 
 from __future__ import annotations

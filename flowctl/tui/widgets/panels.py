@@ -116,10 +116,10 @@ class Panel(Canvas):
         room = height - 2
         self.top = max(0, min(self.top, len(lines) - room))
         visible = lines[self.top : self.top + room]
-        more = " ↓ more" if self.top + room < len(lines) else ""
+        scroll_hint = " ↓ more" if self.top + room < len(lines) else ""
         fresh = box(visible, width, height, [Span(self.title)], focused=True)
         fresh = with_scroll_bar(fresh, self.top, room, len(lines))
-        foot = f" {self.foot}{more} "[: width - 3] if self.foot or more else ""
+        foot = f" {self.foot}{scroll_hint} "[: width - 3] if self.foot or scroll_hint else ""
         rest = "─" * (width - 3 - len(foot))
         fresh[-1:] = [line(("╰─", Tone.FOCUS), (foot, Tone.DIM), (f"{rest}╯", Tone.FOCUS))]
         # The size on the screen follows only with the next layout: paint all, not what changed.
@@ -181,8 +181,8 @@ class Dialog(Panel):
         lines = [row for prompt in self._lines for row in wrap_words(prompt, width)]
         if self._commands:
             first, *others = self._commands
-            more = f"  (and {len(others)} more)" if others else ""
-            command_line = line(("$ ", Tone.DIM), (f"{first}{more}", Tone.NOTE))
+            others_text = f"  (and {len(others)} more)" if others else ""
+            command_line = line(("$ ", Tone.DIM), (f"{first}{others_text}", Tone.NOTE))
             lines += [line(""), *wrap_words(command_line, width)]
         if self._required_text:
             typed = (self.typed.text, Tone.STRONG)

@@ -1,7 +1,7 @@
 """Themes map tones to styles.
 
-A *tone* is the meaning of a text, such as `WARN` (`render/basics/tones.py`). Most themes use the
-background of the terminal. Colours are from the 256-colour table, whose escape sequences are short.
+For example, a theme decides the colour of `Tone.WARN`. Most themes use the background of the
+terminal. Colours are from the 256-colour table, whose escape sequences are short.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ class ColorTheme:
     """A theme."""
 
     name: str
-    words: str
+    summary: str
     """What it is for."""
     tones: Mapping[Tone, str]
     cursor: str

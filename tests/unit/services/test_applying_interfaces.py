@@ -78,7 +78,7 @@ def cockpit_edit(home: Home, file: Path) -> str:
     async def play(shown: Screen) -> None:
         save_in_editor(shown, lambda _text: file.read_text())
         shown.main_screen.command_line.run("flows")
-        await shown.until(lambda: shown.main_screen.view.word == "networks", "the networks")
+        await shown.until(lambda: shown.main_screen.view.view_name == "networks", "the networks")
         await shown.until(shown.main_screen.view.target, "a network")
         await shown.press("e")
         await shown.until_shows("Apply this plan?")

@@ -28,7 +28,7 @@ def test_ending_a_draft_keeps_the_newer_one_of_another_cockpit(tmp_path: Path) -
     home.keep(newer)
     office.discard("shop")
     for store in (office, DraftStore(tmp_path)):
-        assert [step.words for step in store.all()["shop"].steps] == ["Read.", "Read orders."]
+        assert [step.summary for step in store.all()["shop"].steps] == ["Read.", "Read orders."]
     home.keep(with_description(newer, "Read all orders."))
     home.discard("shop")
     assert (home.all(), list(tmp_path.iterdir())) == ({}, [])

@@ -11,7 +11,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.services.control import Control
 from flowctl.services.networks import renaming, sockets, task_names
 from flowctl.tui.commands.command_line import Names
-from flowctl.tui.commands.commands import Words, complete, parse
+from flowctl.tui.commands.commands import CommandNames, complete, parse
 from tests import screen
 
 _PAUSED = frozenset({"processor", "socket"})
@@ -103,7 +103,7 @@ def test_processor_keeps_its_name_where_both_are_accepted(control: Control) -> N
 def test_cockpit_completes_and_pauses_a_task_by_its_short_name(control: Control) -> None:
     names = Names()
     names.read(control)
-    words = Words(views={}, looks=frozenset(), verbs={"pause": _PAUSED}, shell=frozenset())
+    words = CommandNames(views={}, looks=frozenset(), verbs={"pause": _PAUSED}, shell=frozenset())
     assert complete("pause pri", words, names) == ["pause price"]
     assert parse("pause price mail", words, names).names == (
         ("socket", "price"),

@@ -25,7 +25,7 @@ def test_hops_come_in_the_order_of_time_and_add_up():
     assert found[1].seconds == 2.0
     assert (found[2].calls, found[2].failed, found[2].seconds) == (2, 1, 1.0)
     assert [line[0].text for line in found[2].notes()] == ["✗ 1 failed", "✓ 1 done", "1s in total"]
-    assert found[1].words == "2 messages, waited 2s at most"
+    assert found[1].summary == "2 messages, waited 2s at most"
     assert whole(found) == "3 calls, 1 failed, ran 1.5s"
 
 

@@ -11,10 +11,10 @@ from flowctl.tui.core.targets import Target
 class Alerts(ListView):
     """A row for each alert; the selection is the object of the alert."""
 
-    word = "alerts"
-    words = "Active alerts; `flowctl alerts rules` lists the rules"
+    view_name = "alerts"
+    summary = "Active alerts; `flowctl alerts rules` lists the rules"
     kind = "alert"
-    none = "no active alerts; `:alerts rules` lists what is watched"
+    empty_text = "no active alerts; `:alerts rules` lists what is watched"
     period = 2.0
 
     def row_target(self, row: Row) -> Target:

@@ -29,7 +29,7 @@ from flowctl.tui.commands.helping import Option, filter_options
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.panels import Chooser
 from flowctl.tui.widgets.prompt import InputText, Question
 
@@ -218,7 +218,7 @@ class AddMenu:
 
         def add(network: str, _name: str) -> None:
             name = self._insert(entry, network)
-            screen.navigation.go(ViewPlace("graph", Target("network", network), name))
+            screen.navigation.go(ViewLocation("graph", Target("network", network), name))
 
         def into(network: str) -> None:
             editor.read_network(lambda _control: (network, ""), add)

@@ -44,7 +44,7 @@ from flowctl.tui.commands.helping import Option, filter_options
 from flowctl.tui.core import confirmation
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.views.source import SourceView
 from flowctl.tui.widgets.code_panel import CodePanel, Page, Remark
 from flowctl.tui.widgets.panels import Chooser
@@ -167,7 +167,7 @@ class CodeEditor:
             origin_text = (
                 f"in {redact(source.url)}. To change it, push a commit and choose it here."
             )
-            commits = ViewPlace(SourceView.word, replace(processor, document={}))
+            commits = ViewLocation(SourceView.view_name, replace(processor, document={}))
             show = partial(screen.navigation.go, commits, inside=True)
             choices.append(("show commits and tags, and choose the one that runs", show))
         elif source.kind is SourceKind.PROJECT:

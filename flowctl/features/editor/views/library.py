@@ -16,19 +16,19 @@ from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.browser import Browser
 from flowctl.tui.core.dashboard import Sheet, Tile
 from flowctl.tui.core.targets import Target, line
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 
 
 class LibraryView(Browser):
     """The newest version of each entry."""
 
-    word = "library"
-    words = "Ready-made processors: read them, and add them to a network"
-    one_network = True
+    view_name = "library"
+    summary = "Ready-made processors: read them, and add them to a network"
+    shows_one_network = True
     period = 5.0
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
         self._entries: dict[str, LibraryEntry] = {}
         self.networks: Sequence[str] = ()
         """The networks that an entry may be added to."""
@@ -72,7 +72,7 @@ class LibraryView(Browser):
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the entries."""
         entries, names = value
-        about = self.place.about
+        about = self.location.about
         screen = self.main_screen
         chosen = (about.network or about.name) if about else screen.network
         self.networks = [chosen] if chosen else sorted({*names, *screen.drafts.all()})

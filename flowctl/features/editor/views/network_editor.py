@@ -41,7 +41,7 @@ from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.plan_lines import changes_lines, plan_lines
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.panels import TextSheet
 from flowctl.tui.widgets.prompt import Question
 
@@ -134,7 +134,7 @@ class NetworkEditor:
     def edit(
         self,
         network: str,
-        words: str,
+        edit_summary: str,
         change: Edit,
         item: Item | None = None,
         begun: Draft | None = None,
@@ -144,15 +144,15 @@ class NetworkEditor:
         Raises:
             RecipeError: the resulting network is invalid.
         """
-        draft = drafts.edit(begun or self.draft_of(network), words, change)
+        draft = drafts.edit(begun or self.draft_of(network), edit_summary, change)
         if not self.is_in_graph:
             self._screen.drafts.keep(draft)
         elif self.network in ("", network):
             self._keep(draft, item)
         else:
             self._screen.drafts.keep(draft)
-            place = ViewPlace("graph", Target("network", network), item.name if item else "")
-            self._screen.navigation.go(place)
+            location = ViewLocation("graph", Target("network", network), item.name if item else "")
+            self._screen.navigation.go(location)
 
     def _file_warning(self) -> str:
         """Return the warning that a recipe file manages the network, and is not changed yet."""
@@ -212,7 +212,7 @@ class NetworkEditor:
             if not draft.steps:
                 raise Refused("the draft has no edits")
             self._keep(drafted.undo_edit(draft), drafted_graph.restored_item(draft.steps[-1]))
-            self._screen.show_message(f"undone in the draft: {draft.steps[-1].words}")
+            self._screen.show_message(f"undone in the draft: {draft.steps[-1].summary}")
 
         self.attempt(act)
 

@@ -31,7 +31,7 @@ from flowctl.services.networks import recipes
 from flowctl.tui.core.bars import hints_within
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 
 _STAGED = {
     "draft.apply": "apply",
@@ -220,7 +220,7 @@ class DraftedView(GraphView):
             if self.is_attached:
                 self.draft_changed()
             else:
-                screen.navigation.go(ViewPlace(self.word, Target("network", draft.network)))
+                screen.navigation.go(ViewLocation(self.view_name, Target("network", draft.network)))
 
         def discard() -> None:
             screen.drafts.discard(draft.network)
@@ -237,7 +237,7 @@ class DraftedView(GraphView):
             self.draft_changed()
 
         if len(draft.steps) > 1 or draft.has_new_code:
-            lost = [line(f"  {step.words}") for step in draft.steps[-_SHOWN:]]
+            lost = [line(f"  {step.summary}") for step in draft.steps[-_SHOWN:]]
             screen.confirm(lost, discard, title=f"Discard {plural(len(draft.steps), 'edit')}?")
         else:
             discard()

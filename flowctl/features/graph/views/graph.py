@@ -21,7 +21,7 @@ from flowctl.features.graph.views.graph_zoom import RenderedGraph, Zoom
 from flowctl.features.graph.views.graphview import WALKING, GraphSnapshot, sketch_graph
 from flowctl.features.graph.views.legend import problems
 from flowctl.features.graph.views.panelled_view import PanelledView
-from flowctl.features.graph.views.past import place_at, prompt_for_moment
+from flowctl.features.graph.views.past import location_at, prompt_for_moment
 from flowctl.features.graph.views.selection_panels import processors_of
 from flowctl.features.monitoring.rules.live import Overlay
 from flowctl.features.monitoring.rules.tasks import card_name, no_bottleneck
@@ -43,7 +43,7 @@ from flowctl.services.networks import networks, recipe_files, recipes
 from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.targets import Target, line
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 
 _WORDS = {Zoom.MAP: "map", Zoom.BOXES: "boxes", Zoom.CARDS: "cards", Zoom.SOCKETS: "sockets"}
 _NO_NUMBERS = Reading(Overlay(), None, broker=True, sockets={})
@@ -60,10 +60,10 @@ def _zoom_words(drawn: RenderedGraph) -> str:
 class Graph(PanelledView):
     """Processors as boxes and plugs as lines, with their current numbers."""
 
-    word = "graph"
-    also = ("g", "topology")
-    words = "Watch and build a flow: rates, backlogs, bottleneck"
-    one_network = takes = True
+    view_name = "graph"
+    aliases = ("g", "topology")
+    summary = "Watch and build a flow: rates, backlogs, bottleneck"
+    shows_one_network = accepts_object = True
     signs = (
         ("● ○ ‖ ■", "running; idle or not yet running; paused or closed; stopped"),
         ("⣀⠔⠒ 14/s 2ms", "calls of the last minutes; present rate; mean duration"),
@@ -115,7 +115,7 @@ class Graph(PanelledView):
     @property
     def network(self) -> str:
         """The selected network; empty if none is selected, then the first one is shown."""
-        about_ = self.place.about
+        about_ = self.location.about
         if about_ is None:
             return self.main_screen.network
         return (
@@ -177,7 +177,7 @@ class Graph(PanelledView):
         item = self.graph_widget.cursor
         snapshot = self.seen
         if item is None or snapshot is None:
-            return self.place.about
+            return self.location.about
         target = self._target(snapshot, item)
         if target is None or target.kind == "network":
             return target
@@ -254,8 +254,8 @@ class Graph(PanelledView):
             center_card = card_name(snapshot.topology, drawn.request.focus)
             spans.append(Span(f" within {distance} of {center_card}", Tone.WARN))
         if self._searched:
-            none = Span("" if self.graph_widget.highlighted else " no match", Tone.WARN)
-            spans += [Span(" /"), Span(self._searched, Tone.MATCH), none]
+            no_match = Span("" if self.graph_widget.highlighted else " no match", Tone.WARN)
+            spans += [Span(" /"), Span(self._searched, Tone.MATCH), no_match]
         return spans
 
     def command(self) -> str:
@@ -298,13 +298,15 @@ class Graph(PanelledView):
         elif target is None or target.kind != "processor" or screen.stage:
             super().do_enter()
         elif embedded := self._embedded_network(target.name):
-            screen.navigation.go(ViewPlace(self.word, Target("network", embedded)), inside=True)
+            screen.navigation.go(
+                ViewLocation(self.view_name, Target("network", embedded)), inside=True
+            )
         elif len(sockets := self._sockets(target.name)) == 1:  # its graph would show nothing new
             self.show_details()
         else:
             failing = next((socket.name for socket in sockets if socket.is_failing), "")
             inside = Target("processor", target.name, target.network)
-            screen.navigation.go(ViewPlace(self.word, inside, failing), inside=True)
+            screen.navigation.go(ViewLocation(self.view_name, inside, failing), inside=True)
 
     def _sockets(self, card: str) -> list[Target]:
         """Return the sockets of a processor, or of its copies; the most dead letters come first."""
@@ -393,6 +395,6 @@ class Graph(PanelledView):
         network = self.seen.topology.network.name
 
         def go(at: datetime) -> None:
-            self.main_screen.navigation.go(place_at(network, at), inside=True)
+            self.main_screen.navigation.go(location_at(network, at), inside=True)
 
         prompt_for_moment(self.main_screen, go)

@@ -26,7 +26,7 @@ from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view import View
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 
 MAX_QUICK_SOCKETS = 24
 """Maximum number of sockets for a layout in the thread of the screen.
@@ -102,20 +102,20 @@ class GraphView(View):
     level: Level | None = None
     """The detail of the text on lines; None for what fits."""
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
         self.body = self.graph_widget = GraphWidget()
-        inside = place.about is not None and place.about.kind in ("processor", "socket")
+        inside = location.about is not None and location.about.kind in ("processor", "socket")
         self.zoom: Zoom | None = Zoom.SOCKETS if inside else None
         self.orient: Orient | None = None
-        self.center_card = place.about.name if inside and place.about else ""
+        self.center_card = location.about.name if inside and location.about else ""
         """With `radius`, the card whose neighbourhood is drawn."""
         self.radius = 1 if inside else 0
         """Only cards within so many plugs of `center_card` are drawn; 0 draws all."""
         self.seen: GraphSnapshot | None = None
         """What is shown; None before the first data."""
         self._search_text = ""
-        first = place.filter or self.center_card
+        first = location.filter or self.center_card
         self._pending_item: Item | None = Item(first) if first else None
         """The item to select as soon as a drawing contains it."""
 
@@ -366,7 +366,7 @@ class GraphView(View):
         if self._search_text:
             self.search("")
             return True
-        inside = self.place.about is not None and self.place.about.kind != "network"
+        inside = self.location.about is not None and self.location.about.kind != "network"
         if self.radius and not inside:
             self.radius = 0
             self.center_card = ""

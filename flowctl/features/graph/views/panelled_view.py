@@ -21,7 +21,7 @@ from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.dashboard import Dashboard, Sheet, Tile, columns, rows
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.textual_internals import call_after
 
 PAUSE = 0.12
@@ -49,8 +49,8 @@ class PanelledView(DraftedView, Dashboard):
 
     scopes = DraftedView.scopes | {"dashboard"}
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
         self.panels = SelectionPanels(self, self.key_of, self._redraw_panels)
         sheets = {name: Sheet(partial(self._content, name)) for name in self.panels.contents}
         self.set_tiles(Tile("graph", self.graph_widget), *(Tile(*item) for item in sheets.items()))
@@ -117,7 +117,7 @@ class PanelledView(DraftedView, Dashboard):
             target = self.target()
             selected = target, bool(target and target.is_failing and not self.trial)
             self.lay_out()
-            if self.places and selected != self._selected:
+            if self.regions and selected != self._selected:
                 self._select(*selected)
             self._update_titles(target)
             self._sheets["state"].draw()
@@ -127,7 +127,7 @@ class PanelledView(DraftedView, Dashboard):
         before, failed = self._selected
         self._selected = target, fails
         errors = self.tile("errors")
-        if fails and not failed and errors in self.places:
+        if fails and not failed and errors in self.regions:
             self._covered = next((tab for tab in self.tabs(errors) if tab in self.shown), None)
             self.bring_to_front(errors)
         elif failed and not fails and self._covered and errors in self.shown:
@@ -153,7 +153,7 @@ class PanelledView(DraftedView, Dashboard):
         graph.title = self.heading()
         graph.note = self.totals()
         state.title = [Span(self.panels.title(target))]
-        has_tabs = state in self.places and len(self.tabs(state)) > 1
+        has_tabs = state in self.regions and len(self.tabs(state)) > 1
         named = [Span(state.title[0].text, Tone.NAME)] if has_tabs or self.enlarged else []
         for name in (*_OPENS, "code"):
             self.tile(name).note = named
@@ -220,19 +220,19 @@ class PanelledView(DraftedView, Dashboard):
         """Go to the beginning or the end of the focused panel."""
         (Dashboard if self._sheet() else DraftedView).do_edge(self, side)
 
-    def do_open(self, word: str) -> None:
+    def do_open(self, view_name: str) -> None:
         """Open a view; the failures of a card are shown in their panel, enlarged."""
         errors = self.tile("errors")
-        if word == "errors" and errors in self.places and self.focused_tile is not errors:
+        if view_name == "errors" and errors in self.regions and self.focused_tile is not errors:
             self.show_only(errors)
         else:
-            super().do_open(word)
+            super().do_open(view_name)
 
     def show_details(self) -> None:
         """Enlarge the failures of the selection, or its state if it has none."""
         target = self.target()
         errors = self.tile("errors")
-        fails = target is not None and target.is_failing and errors in self.places
+        fails = target is not None and target.is_failing and errors in self.regions
         self.show_only(errors if fails else self.tile("state"))
 
     def explain(self) -> None:
@@ -240,7 +240,7 @@ class PanelledView(DraftedView, Dashboard):
         self.paint_frame()  # a failing card brings its errors to the front first
         self.enlarged = False
         state = self.tile("state")
-        is_covered = self.places.get(state) == self.places.get(self.tile("graph"))
+        is_covered = self.regions.get(state) == self.regions.get(self.tile("graph"))
         self.bring_to_front(state)
         self.focus_tile(state if is_covered else self.tile("graph"))
 
@@ -257,10 +257,10 @@ class PanelledView(DraftedView, Dashboard):
         if name == "code":
             screen.run(screen.cockpit.registry["draft.code" if self.draft else "look.edit"])
         elif name in ("live log", "hosts"):
-            screen.navigation.go(ViewPlace("logs" if name != "hosts" else name), inside=True)
+            screen.navigation.go(ViewLocation("logs" if name != "hosts" else name), inside=True)
         else:
             about = Target(target.kind, target.name, target.network)
-            screen.navigation.go(ViewPlace(_OPENS.get(name, "describe"), about), inside=True)
+            screen.navigation.go(ViewLocation(_OPENS.get(name, "describe"), about), inside=True)
         return True
 
     def memory(self) -> dict[str, Any]:

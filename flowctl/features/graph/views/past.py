@@ -23,7 +23,7 @@ from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.protocols import ViewScreen
 from flowctl.tui.core.targets import Target, line
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.prompt import Question
 
 STEP = 60
@@ -41,9 +41,9 @@ class PastSnapshot(GraphSnapshot):
 class Past(GraphView):
     """A network with its numbers at a past moment."""
 
-    word = "past"
-    words = "Graph of a network at a past moment"
-    needs = True
+    view_name = "past"
+    summary = "Graph of a network at a past moment"
+    needs_object = True
     is_past = True
     scopes = frozenset({"pick", "picture"})
     period = 0.0  # the past does not change
@@ -78,15 +78,15 @@ class Past(GraphView):
             ),
         )
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
         self._pending_item = None  # the filter is the time
         self.moment: datetime | None = None
 
     @property
     def network(self) -> str:
         """The name of the network."""
-        network = self.place.about
+        network = self.location.about
         assert network is not None, "the view needs one"
         return network.name if network.kind == "network" else network.network
 
@@ -96,7 +96,7 @@ class Past(GraphView):
         request = self.graph_request()
         last = self.graph_widget.sketch
         shown = self.moment
-        text = self.place.filter or _DEFAULT
+        text = self.location.filter or _DEFAULT
 
         def read(control: Control) -> PastSnapshot:
             at = shown or past_moment(text, control.clock.now())
@@ -144,7 +144,7 @@ class Past(GraphView):
         """Return the selected processor, socket or plug."""
         item = self.graph_widget.cursor
         if item is None:
-            return self.place.about
+            return self.location.about
         kind = "plug" if item.is_edge else "socket" if has_socket(item.name) else "processor"
         return Target(kind, item.name, self.network)
 
@@ -178,7 +178,7 @@ class Past(GraphView):
 
     def command(self) -> str:
         """Return the same picture as a command."""
-        at = clock_time(self.moment, "seconds") if self.moment else self.place.filter or _DEFAULT
+        at = clock_time(self.moment, "seconds") if self.moment else self.location.filter or _DEFAULT
         return line("flowctl", "graph", self.network, "--at", at)
 
     def memory(self) -> dict[str, Any]:
@@ -233,6 +233,6 @@ def past_moment(text: str, now: datetime) -> datetime:
     return at
 
 
-def place_at(network: str, at: datetime) -> ViewPlace:
-    """Return the place of a network at a moment."""
-    return ViewPlace("past", Target("network", network), clock_time(at))
+def location_at(network: str, at: datetime) -> ViewLocation:
+    """Return the location of a network at a moment."""
+    return ViewLocation("past", Target("network", network), clock_time(at))

@@ -26,7 +26,7 @@ from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import opens
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 
 
 @dataclass(frozen=True)
@@ -41,9 +41,9 @@ class RunSnapshot(GraphSnapshot):
 class Path(GraphView):
     """Highlights the hops of a run; everything else is dimmed."""
 
-    word = "path"
-    words = "One run on the graph: outcomes and durations"
-    needs = True
+    view_name = "path"
+    summary = "One run on the graph: outcomes and durations"
+    needs_object = True
     period = 2.0
 
     @staticmethod
@@ -61,14 +61,14 @@ class Path(GraphView):
             ),
         )
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
         self.zoom = None
         self.center_card = ""
         self.radius = 0
         self.graph_widget.dims_others = True
         self._hops: list[Hop] = []
-        self._runs = RunReader(place.about.name if place.about else "")
+        self._runs = RunReader(location.about.name if location.about else "")
 
     def graph_request(self) -> GraphRequest:
         """Return the options of a drawing with notes instead of numbers."""
@@ -137,12 +137,12 @@ class Path(GraphView):
         """Return the failed, waiting or longest call of the selected hop."""
         hop = self.hop()
         network = self.seen.topology.network.name if self.seen else ""
-        return Target("call", hop.call, network) if hop and hop.call else self.place.about
+        return Target("call", hop.call, network) if hop and hop.call else self.location.about
 
     def heading(self) -> list[Span]:
         """Show the totals of the run and the selected hop."""
         if not isinstance(self.seen, RunSnapshot):
-            return [Span(self.words)]
+            return [Span(self.summary)]
         run = Span(f"run {self.seen.run.state.id[:12]}", Tone.STRONG)
         totals = Span(f"  {whole(self.seen.cards[True])}")
         selection = self._selection(self.seen.sketch.graph)
@@ -155,7 +155,7 @@ class Path(GraphView):
             return []
         name = Span("  "), Span(title_of(graph, here), Tone.HERE)
         if hop := self.hop():
-            return [*name, Span(f"  {hop.words}", _tone(hop))]
+            return [*name, Span(f"  {hop.summary}", _tone(hop))]
         return [*name, Span("  not part of this run", Tone.DIM)]
 
     def command(self) -> str:

@@ -178,11 +178,11 @@ def networks(overview: Overview, width: int) -> list[Item]:
 def queues(overview: Overview, width: int) -> list[Item]:
     """Return a line for each queue in which messages wait, the most urgent first."""
     rows = [_queue(queue) for queue in overview.queues[:MOST]]
-    none = "no messages waiting" if overview.broker else "the broker does not respond"
+    empty_text = "no messages waiting" if overview.broker else "the broker does not respond"
     return [
         Item(text, "queue", queue.name, queue.network, document={"ready": queue.ready})
         for text, queue in zip(_aligned(rows, width, (2, 4, 3)), overview.queues, strict=False)
-    ] or [Item(line((none, Tone.DIM)))]
+    ] or [Item(line((empty_text, Tone.DIM)))]
 
 
 def _queue(queue: QueueRates) -> tuple[Span, ...]:

@@ -68,7 +68,7 @@ class AlertNotifier:
             self._is_reading = True
             self._network = screen.network
             # None skips the checks, since the overview runs them itself.
-            network = None if screen.view.word == "overview" else screen.network
+            network = None if screen.view.view_name == "overview" else screen.network
             screen.threads.submit(partial(self._look, network), self._fail)
 
     def forget(self) -> None:

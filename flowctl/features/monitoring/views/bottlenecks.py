@@ -9,7 +9,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import networks
 from flowctl.tui.commands.navigation import Navigation
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 
 
 def show_bottleneck(navigation: Navigation) -> None:
@@ -26,7 +26,9 @@ def show_bottleneck(navigation: Navigation) -> None:
         if limit is None:
             screen.report(f"no bottleneck in {network}: {no_bottleneck(topology)}", Tone.GOOD)
             return
-        place = ViewPlace("graph", Target("network", network), limit.socket or limit.processor)
-        screen.call_later(navigation.go, place)
+        location = ViewLocation(
+            "graph", Target("network", network), limit.socket or limit.processor
+        )
+        screen.call_later(navigation.go, location)
 
     screen.threads.submit(find, lambda error: screen.report(error.message, Tone.BAD))

@@ -24,7 +24,7 @@ from flowctl.services.operations import Danger
 from flowctl.tui.core.actions import Action, Effect, Group, command, on
 from flowctl.tui.core.dashboard import Dashboard, Sheet, Tile, columns, rows
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.panels import Chooser
 
 _MOST = 30
@@ -38,8 +38,8 @@ class ChartGrid(Dashboard):
     scopes = frozenset({"dashboard", "panel", "grid"})
     empty = "No metrics yet. The scheduler records them while it runs."
 
-    def __init__(self, place: ViewPlace, minutes: float, *others: Tile) -> None:
-        super().__init__(place)
+    def __init__(self, location: ViewLocation, minutes: float, *others: Tile) -> None:
+        super().__init__(location)
         self.charts: Sequence[stats.Titled] = ()
         self.cursor = self.first = 0
         """The selected chart, and the first visible one."""
@@ -208,7 +208,7 @@ class ChartGrid(Dashboard):
     ) -> None:
         """Change a page, with the checks, the confirmation and the undo of all changes."""
         edit = command("edit network", lambda target, _value: [target.network])
-        effect = Effect(edit, lambda control, _target, _value: act(control), verb, whole=True)
+        effect = Effect(edit, lambda control, _target, _value: act(control), verb, is_atomic=True)
         danger = Danger.MODERATE if verb == "delete" else Danger.MILD
         description = f"{verb} the page of charts"
         action = Action(f"page.{verb}", (), description, Group.CHANGE, danger=danger, effect=effect)

@@ -18,18 +18,18 @@ from flowctl.output.render.basics.tones import Tone
 from flowctl.services.access import contexts
 from flowctl.tui.core.background_reads import FeedReading, Link, PeriodicReader, ThreadPool
 from flowctl.tui.core.listview import ListView
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 
 
 class Clusters(ListView):
     """A row for each context; Enter switches to it."""
 
-    word = "clusters"
-    also = ("contexts",)
-    words = "All clusters: connection, problems, waiting messages"
-    none = "no contexts; `flowctl context add NAME` adds one"
+    view_name = "clusters"
+    aliases = ("contexts",)
+    summary = "All clusters: connection, problems, waiting messages"
+    empty_text = "no contexts; `flowctl context add NAME` adds one"
     kind = "cluster"
-    lasting = False
+    keeps_data = False
 
     class OverviewRead(Message, bubble=False):
         """The overview of a cluster was read, or failed to be read."""
@@ -39,8 +39,8 @@ class Clusters(ListView):
             self.cluster = cluster
             self.reading = reading
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
         self._readings: dict[str, FeedReading] = {}
         self._places: Mapping[str, str] = {}
         self._pools: list[ThreadPool] = []

@@ -14,9 +14,9 @@ from flowctl.tui.core.listview import ListView
 class Networks(ListView):
     """A row for each network."""
 
-    word = "networks"
-    also = ("flows", "fl")
-    words = "All apps and networks: waiting messages, problems"
+    view_name = "networks"
+    aliases = ("flows", "fl")
+    summary = "All apps and networks: waiting messages, problems"
     key = "~"
     kind = "network"
 

@@ -11,7 +11,7 @@ from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 
 _WITH_SERVERS = (
     *("name", "status", "cpu_percent", "memory_percent", "disk_percent"),
@@ -23,15 +23,15 @@ _WITH_SERVERS = (
 class HostsView(ListView):
     """A row for each host."""
 
-    word = "hosts"
-    also = ("agents", "nodes", "top")
-    words = "Hosts: their resources, servers, schedulers and backups"
-    none = "no agents; start one with `flowctl up -d` or `flowctl host install HOST`"
+    view_name = "hosts"
+    aliases = ("agents", "nodes", "top")
+    summary = "Hosts: their resources, servers, schedulers and backups"
+    empty_text = "no agents; start one with `flowctl up -d` or `flowctl host install HOST`"
     kind = "agent"
     period = 2.0
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
         self._table = HostTable()
 
     def reader(self) -> Read:

@@ -25,7 +25,7 @@ from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.dashboard import Sheet, Tile, rows
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import opens
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.prompt import Question
 
 _ALL = "all charts"
@@ -45,11 +45,11 @@ class _Reading(NamedTuple):
 class Monitor(ChartGrid):
     """A row of page names, and the charts of the present page."""
 
-    word = "monitor"
-    also = ("pages",)
-    words = "Charts of an app or network, and its pinned pages"
+    view_name = "monitor"
+    aliases = ("pages",)
+    summary = "Charts of an app or network, and its pinned pages"
     key = "%"
-    takes = one_network = True
+    accepts_object = shows_one_network = True
     empty = "No networks yet."
 
     @staticmethod
@@ -114,14 +114,14 @@ class Monitor(ChartGrid):
             ),
         )
 
-    def __init__(self, place: ViewPlace) -> None:
+    def __init__(self, location: ViewLocation) -> None:
         self._strip = Sheet(self._page_names)
         self._names = Tile("pages", self._strip)
-        super().__init__(place, stats.SPANS[0], self._names)
+        super().__init__(location, stats.SPANS[0], self._names)
         self._page = _ALL
         self._metric = _OF_PROCESSORS[0]
         self._found = _Reading("", {_ALL: ()}, {})
-        self._sought = place.filter or (place.about.name if place.about else "")
+        self._sought = location.filter or (location.about.name if location.about else "")
         """The processor to select when the data arrives."""
 
     @property
@@ -130,7 +130,7 @@ class Monitor(ChartGrid):
 
     def reader(self) -> Read:
         """Read the pages, and the charts that are visible."""
-        about = self.place.about
+        about = self.location.about
         named = about and (about.name if about.kind == "network" else split_name(about.address)[0])
         # Before the first data, and on a new page, it is not known yet how many fit.
         visible = slice(self.first, self.first + max(self.visible_count, _LEAST_READ))
@@ -221,7 +221,7 @@ class Monitor(ChartGrid):
     def target(self) -> Target | None:
         """Return the object of the selected chart."""
         if self.cursor >= len(self._pins):
-            return self.place.about
+            return self.location.about
         pin = self._pins[self.cursor]
         network = self._found.network
         return Target(pin.kind, pin.name or network, network if pin.name else "")

@@ -33,7 +33,7 @@ from flowctl.tui.core.dashboard import Dashboard, Tile, columns, rows
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.tile_reads import TileFeed
 from flowctl.tui.core.view import moves
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 
 _START = "getting started"
 _GRID = ("throughput", "networks", "queues", "hosts")
@@ -60,12 +60,12 @@ def _network_word(summary: Overview) -> str:
 class OverviewView(Dashboard):
     """Problems, runs, throughput, networks, queues and hosts."""
 
-    word = "overview"
-    also = ("pulse",)
-    words = "Overview: problems and causes, runs, load, queues, hosts"
+    view_name = "overview"
+    aliases = ("pulse",)
+    summary = "Overview: problems and causes, runs, load, queues, hosts"
     scopes = frozenset({"object", "pick", "outline", "dashboard"})
     period = 2.0
-    lasting = True
+    keeps_data = True
 
     @staticmethod
     def actions() -> tuple[Action, ...]:
@@ -99,8 +99,8 @@ class OverviewView(Dashboard):
             ),
         )
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
         self.outlines = {
             name: Outline(partial(self._items, name), partial(self._below, name))
             for name in (_START, "problems", "runs", *_GRID)
@@ -327,7 +327,7 @@ class OverviewView(Dashboard):
         """Return the links of all lists, each with its number in its list."""
         return [
             (tile, number, item)
-            for tile in self.places
+            for tile in self.regions
             for number, item in enumerate(self.outlines[tile.name].links)
         ]
 
@@ -337,7 +337,7 @@ class OverviewView(Dashboard):
 
     def _links_from_cursor(self, step: int) -> tuple[list[Any], list[Any]]:
         """Return the links after the cursor in a direction, and those up to it."""
-        order = [*self.places]
+        order = [*self.regions]
         links = self._links()[::step]
         here = order.index(self.focused_tile) * step, self.outline.at * step
         passed = sum((order.index(tile) * step, n * step) <= here for tile, n, _ in links)
@@ -391,7 +391,7 @@ class OverviewView(Dashboard):
         if screen.stage or not (view or (item and item.processor)):
             super().do_enter()
         elif item and item.processor:
-            place = ViewPlace("graph", Target("network", item.network), item.processor)
-            screen.navigation.go(place, inside=True)
+            location = ViewLocation("graph", Target("network", item.network), item.processor)
+            screen.navigation.go(location, inside=True)
         else:
-            screen.navigation.go(ViewPlace(view if view in screen.cockpit.views else "networks"))
+            screen.navigation.go(ViewLocation(view if view in screen.cockpit.views else "networks"))

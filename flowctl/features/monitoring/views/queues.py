@@ -30,9 +30,9 @@ def _is_omitted(row: Row) -> bool:
 class Queues(ListView):
     """A row for each queue, the most urgent first."""
 
-    word = "queues"
-    also = ()
-    words = "Queues and dead letters: depth, rates, time to empty"
+    view_name = "queues"
+    aliases = ()
+    summary = "Queues and dead letters: depth, rates, time to empty"
     kind = "queue"
 
     def make_grid(self) -> Grid:

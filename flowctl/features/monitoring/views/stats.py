@@ -19,7 +19,7 @@ from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import opens
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 
 MEASURED = frozenset(CHARTS) - {"cluster"}
 """The kinds of objects that have metrics."""
@@ -36,11 +36,11 @@ class _Reading(NamedTuple):
 class Stats(chart_grid.ChartGrid):
     """The charts of one object."""
 
-    word = "stats"
-    also = ("charts",)
-    words = "Charts of the metrics of one object"
+    view_name = "stats"
+    aliases = ("charts",)
+    summary = "Charts of the metrics of one object"
     scopes = chart_grid.ChartGrid.scopes | {"object"}
-    needs = True
+    needs_object = True
 
     @staticmethod
     def actions() -> tuple[Action, ...]:
@@ -58,14 +58,14 @@ class Stats(chart_grid.ChartGrid):
             *chart_grid.ACTIONS,
         )
 
-    def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place, stats.SPANS[1])
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location, stats.SPANS[1])
 
     @property
     def about(self) -> Target:
         """The object."""
-        assert self.place.about is not None
-        return self.place.about
+        assert self.location.about is not None
+        return self.location.about
 
     def reader(self) -> Read:
         """Read its charts."""

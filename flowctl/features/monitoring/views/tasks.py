@@ -15,7 +15,7 @@ from flowctl.services.networks import task_names
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView, with_task_names
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.core.view_history import ViewLocation
 
 _LONG_NAME = 24
 """Cells above which a name is cut on a screen of 80 columns."""
@@ -51,11 +51,11 @@ def _with_short_names(whole: Board) -> Board:
 class Tasks(ListView):
     """A row for each task; its keys are those of its socket."""
 
-    word = "tasks"
+    view_name = "tasks"
     key = "#"
-    words = "Tasks: rate, failures, durations, waiting calls, share of the time"
+    summary = "Tasks: rate, failures, durations, waiting calls, share of the time"
     kind = "task"
-    shell = "top tasks"
+    shell_command = "top tasks"
     period = 2.0
 
     def reader(self) -> Read:
@@ -81,11 +81,11 @@ class Tasks(ListView):
         else:
             self.do_open("calls")
 
-    def do_open(self, word: str) -> None:
+    def do_open(self, view_name: str) -> None:
         """Open a view about the selected task; of the failures, only its own."""
         target = self.target()
-        if word == "errors" and target:
-            place = ViewPlace(word, Target("network", target.network), target.name)
-            self.main_screen.navigation.go(place, inside=True)
+        if view_name == "errors" and target:
+            location = ViewLocation(view_name, Target("network", target.network), target.name)
+            self.main_screen.navigation.go(location, inside=True)
         else:
-            super().do_open(word)
+            super().do_open(view_name)

@@ -90,10 +90,10 @@ class CollapsibleGrid(Grid):
 class Tree(ListView):
     """Networks, processors, sockets, plugs, workers and agents below each other."""
 
-    word = "tree"
-    also = ("xray",)
-    words = "Object tree: processors, sockets, plugs, workers"
-    takes = True
+    view_name = "tree"
+    aliases = ("xray",)
+    summary = "Object tree: processors, sockets, plugs, workers"
+    accepts_object = True
     title = "tree of"
     signs = (
         ("▾ ▸", "expanded, collapsed"),
@@ -130,7 +130,7 @@ class Tree(ListView):
 
     def grow(self) -> Grow:
         """Return the function that reads the trees."""
-        about = self.place.about
+        about = self.location.about
         network = self.main_screen.network
         if about is None:
             return lambda control: trees.network_tree(control, network)
@@ -169,12 +169,12 @@ class Tree(ListView):
     def heading(self) -> list[Span]:
         """Show the object, the number of rows and the filters."""
         grid = self.grid
-        about = self.place.about
+        about = self.location.about
         total = len(grid.board.rows)
         words = self.main_screen.words
         spans = [
             Span(
-                f"{self.title} {words.of(about.kind)} {about.address}" if about else self.word,
+                f"{self.title} {words.of(about.kind)} {about.address}" if about else self.view_name,
                 Tone.STRONG,
             )
         ]
@@ -189,7 +189,7 @@ class Tree(ListView):
 
     def command(self) -> str:
         """Return the same as a command."""
-        about = self.place.about
+        about = self.location.about
         if about is None:
             return line(
                 "flowctl", "tree", *([self.main_screen.network] if self.main_screen.network else [])
@@ -252,11 +252,11 @@ class Tree(ListView):
 class Users(Tree):
     """The upstream objects of an object; for a host, its processors."""
 
-    word = "users"
-    also = ("used-by",)
-    words = "Upstream sockets and plugs of an object"
+    view_name = "users"
+    aliases = ("used-by",)
+    summary = "Upstream sockets and plugs of an object"
     title = "upstream of"
-    needs = True
+    needs_object = True
 
     @staticmethod
     def actions() -> tuple[Action, ...]:
@@ -276,7 +276,7 @@ class Users(Tree):
 
     def grow(self) -> Grow:
         """Return the function that reads the upstream tree."""
-        about = self.place.about
+        about = self.location.about
         assert about is not None
         return lambda control: trees.upstream_tree(control, about.kind, about.address)
 

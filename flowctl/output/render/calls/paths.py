@@ -156,7 +156,7 @@ class Hop:
         return next(self.notes())[0]
 
     @property
-    def words(self) -> str:
+    def summary(self) -> str:
         """A description for the header."""
         took = duration(self.seconds) if self.seconds is not None else ""
         if self.is_plug and not self.calls:

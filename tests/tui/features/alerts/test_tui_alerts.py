@@ -105,9 +105,9 @@ def test_header_counts_the_problems_of_the_overview_in_every_view(home: Home) ->
         screen.main_screen.tick()
         await screen.until_shows(f"✗ {before + 1} problems")
         await screen.pilot.click(offset=(screen.lines()[0].index("      ") + 3, 0))
-        assert (screen.main_screen.view.word, screen.main_screen.panel) == ("processors", None)
+        assert (screen.main_screen.view.view_name, screen.main_screen.panel) == ("processors", None)
         await screen.pilot.click(offset=(screen.lines()[0].index("problems"), 0))
-        await screen.until(lambda: screen.main_screen.view.word == "overview", "the overview")
+        await screen.until(lambda: screen.main_screen.view.view_name == "overview", "the overview")
         await screen.read_again()
         assert screen.main_screen.view.reading.value.failures == before + 1
 

@@ -80,7 +80,7 @@ def test_an_edited_text_names_the_recipe_file_before_it_is_applied(managed: Home
         await shown.until_shows("Apply this draft?")
         assert "managed by sales.yaml: W saves the draft there" in shown.text
         await shown.press("escape", "^")
-        await shown.until(lambda: shown.main_screen.view.word == "processors", "the list")
+        await shown.until(lambda: shown.main_screen.view.view_name == "processors", "the list")
         await shown.ready()
         save_in_editor(shown, lambda page: page.replace("return 1", "return 2"))
         await shown.press("/", *"price", "enter", "e")

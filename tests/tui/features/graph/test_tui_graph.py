@@ -94,7 +94,7 @@ def test_key_3_on_a_processor_opens_its_card(home: Home) -> None:
         await screen.until_shows("3 processors")
         name = screen.main_screen.view.target().name  # type: ignore[union-attr]
         await screen.press("j", "2")
-        await screen.until(lambda: screen.main_screen.view.word == "graph", "the graph")
+        await screen.until(lambda: screen.main_screen.view.view_name == "graph", "the graph")
         await screen.until_shows("╭─ shop ")
         assert view(screen).target().name not in ("", name)  # type: ignore[union-attr]
 
@@ -143,7 +143,7 @@ def test_enter_shows_the_state_of_a_processor_with_one_socket(ref: Home) -> None
         await screen.press("enter")
         await screen.until_gone("╭─ ref ─")
         await screen.until_shows("concurrency ")
-        assert screen.main_screen.view.place.about is None
+        assert screen.main_screen.view.location.about is None
         await screen.press("escape")
         await screen.until_shows("╭─ ref ─")
 

@@ -114,7 +114,7 @@ def test_charts_have_axes_and_go_back_in_time(busy: Home) -> None:
             await screen.until_shows(f" {span} ─")
         await screen.until_shows("11:45:00")
         await screen.press("s")
-        assert screen.main_screen.view.word == "stats"
+        assert screen.main_screen.view.view_name == "stats"
 
     busy.play(play, size=(80, 40))
 

@@ -17,7 +17,7 @@ def busy(home: Home) -> Home:
 
 async def at_overview(screen: Screen) -> None:
     await screen.press("1")
-    await screen.until(lambda: screen.main_screen.view.word == "overview", "the overview")
+    await screen.until(lambda: screen.main_screen.view.view_name == "overview", "the overview")
     await screen.ready()
     await screen.until_shows(" problems")
     await screen.until_shows("throughput")
@@ -107,7 +107,7 @@ def test_n_jumps_to_the_next_problem_and_b_to_the_bottleneck(busy: Home) -> None
         assert last.key != second
         await down_to(screen, "network orders")
         await screen.press("b")
-        await screen.until(lambda: screen.main_screen.view.word == "graph", "the graph")
+        await screen.until(lambda: screen.main_screen.view.view_name == "graph", "the graph")
 
     busy.play(play, size=(120, 50))
 
@@ -139,10 +139,12 @@ def test_every_line_opens_a_view_and_returns(busy: Home, key: str, word: str) ->
         await at_overview(screen)
         await down_to(screen, key)
         await screen.press("enter")
-        await screen.until(lambda: screen.main_screen.view.word == word, f"{key} leads to {word}")
+        await screen.until(
+            lambda: screen.main_screen.view.view_name == word, f"{key} leads to {word}"
+        )
         await screen.ready()
         await screen.press("escape")
-        await screen.until(lambda: screen.main_screen.view.word == "overview", "back")
+        await screen.until(lambda: screen.main_screen.view.view_name == "overview", "back")
         await screen.until(lambda: here(screen) == key, "the cursor is where it was")
 
     busy.play(play, size=(120, 40))

@@ -119,7 +119,7 @@ def test_s_on_a_plug_shows_incoming_and_processed_messages(home: Home) -> None:
         await screen.until_shows("→ enrich.one")
         await screen.press("G", "s")
         await screen.until_shows("stats")
-        await screen.until(lambda: screen.main_screen.view.word == "stats", "the charts")
+        await screen.until(lambda: screen.main_screen.view.view_name == "stats", "the charts")
         for expected in ("━ out 16/s", "━ in 24.1/s", "━ waiting", "p99", "━ inputs 4.7 KiB/s"):
             await screen.until_shows(expected)
 
