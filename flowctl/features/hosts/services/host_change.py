@@ -1,7 +1,5 @@
 """Gives one host a release and a configuration: tried first, and undone if the daemons fail.
 
-A *release* is one installed version of flowctl; `rules/host_install.py` shows their files.
-
 The earlier configuration stays on the host until the change is complete. So the next run knows that
 a change was interrupted, and that workers may still have the old URLs.
 """

@@ -2,8 +2,8 @@
 
 `rules.host_install` decides on the steps; they are executed here, on several hosts in parallel.
 
-A *release* is one installed version of flowctl; `rules/host_install.py` shows their files.
-`flowctl resident` runs the functions of `host_daemons.py` on the host.
+`rules/host_install.py` shows the folder of each installed release. `flowctl resident` runs the
+functions of `host_daemons.py` on the host.
 """
 
 from __future__ import annotations

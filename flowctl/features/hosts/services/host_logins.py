@@ -3,7 +3,7 @@
 The URLs in `config.json` and in the credential files are for daemons that start later. Running
 ones, and their workers, read `flowctl.base.config.passwords`.
 
-A *login* is a user at a server, such as `amqp://me@mq:5672`. The *configuration* is the content of
+Passwords are stored by login, such as `amqp://me@mq:5672`. `config` is the content of
 `config.json`.
 """
 

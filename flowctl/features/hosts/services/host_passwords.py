@@ -14,8 +14,8 @@ hosts store their passwords, so each run chooses new ones.
 So after any step, every process has a password that its server accepts. The next run finds the
 passwords of an interrupted one on this machine, and repeats all steps with them.
 
-A *login* is a user at a server, such as `amqp://me@mq:5672`. `base.config.passwords` stores the
-passwords of each; it has more than one only while a change is incomplete.
+`base.config.passwords` stores the passwords of each login, such as `amqp://me@mq:5672`. A login has
+several passwords only while a change is incomplete.
 """
 
 from __future__ import annotations

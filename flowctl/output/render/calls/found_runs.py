@@ -1,6 +1,6 @@
 """The table of runs that a search has found.
 
-The *places* of a run are its calls that have not finished, or the last call if the run is done.
+Each row names the calls of the run that have not finished, or the last call if the run is done.
 """
 
 from __future__ import annotations
