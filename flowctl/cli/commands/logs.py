@@ -105,20 +105,12 @@ def logs(
         if control.environment:
             log_filter = _of_copy(control, log_filter, names or [])
         around = around or context
-        context_filter = ContextFilter(service.matcher(log_filter), around if grep else 0)
+        nearby = ContextFilter(service.matcher(log_filter), around if grep else 0)
         # Lines around a match are only known if the hosts send all lines.
         read_filter = replace(log_filter, grep="") if around else log_filter
         hosts = remote_logs.request_logs(control, read_filter)
         try:
-            _show(
-                session.flags,
-                control,
-                read_filter,
-                hosts,
-                context_filter,
-                limit=limit,
-                follow=follow,
-            )
+            _show(session.flags, control, read_filter, hosts, nearby, limit=limit, follow=follow)
         finally:
             hosts.end()
 

@@ -352,14 +352,8 @@ def expand_networks(
     by_placeholder = embedded_networks(spec, networks, notes)
     if notes.problems:
         return spec
-    present_by_name = (
-        {processor.name: processor for processor in present.processors} if present else {}
-    )
-    copies = [
-        copy
-        for embedded in by_placeholder.values()
-        for copy in embedded.processors(present_by_name)
-    ]
+    stored = {processor.name: processor for processor in present.processors} if present else {}
+    copies = [copy for embedded in by_placeholder.values() for copy in embedded.processors(stored)]
     kept = KeptNames(
         present.plugs if present else (), wait_all_sockets((*spec.processors, *copies))
     )
@@ -375,22 +369,14 @@ def expand_networks(
         ]
         if placeholders:
             declared_plugs[placeholders[0]].append(plug)
-        expanded_plugs = expand_plug(path, plug, by_placeholder, notes)
-        expanded_plugs = [
-            expanded_plug
-            for expanded_plug in expanded_plugs
-            if plug_name(expanded_plug) not in repeated
-        ]
-        plugs_with_paths += [
-            (path, kept.expanded_plug(expanded_plug, plug_name(plug)))
-            for expanded_plug in expanded_plugs
-        ]
+        for expansion in expand_plug(path, plug, by_placeholder, notes):
+            if plug_name(expansion) not in repeated:
+                plugs_with_paths.append((path, kept.expanded_plug(expansion, plug_name(plug))))
     _check_names(spec, copies, notes)
     if notes.problems:
         return spec
-    for name, plugs in kept.copies(
-        {name: [*embedded.plugs()] for name, embedded in by_placeholder.items()}
-    ).items():
+    inner_plugs = {name: [*embedded.plugs()] for name, embedded in by_placeholder.items()}
+    for name, plugs in kept.copies(inner_plugs).items():
         plugs_with_paths += [(f"processors.{name}.network", plug) for plug in plugs]
     declared = [
         structs.replace(

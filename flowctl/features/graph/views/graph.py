@@ -253,9 +253,9 @@ class Graph(PanelledView):
             distance = plural(drawn.request.hops, "step" if drawn.graph.of_tasks else "plug")
             center_card = card_name(snapshot.topology, drawn.request.focus)
             spans.append(Span(f" within {distance} of {center_card}", Tone.WARN))
-        if self._searched:
+        if self._search_text:
             no_match = Span("" if self.graph_widget.highlighted else " no match", Tone.WARN)
-            spans += [Span(" /"), Span(self._searched, Tone.MATCH), no_match]
+            spans += [Span(" /"), Span(self._search_text, Tone.MATCH), no_match]
         return spans
 
     def command(self) -> str:
@@ -376,7 +376,7 @@ class Graph(PanelledView):
         """Order the items so that `n` leads from one without a problem to a failing card first."""
         items = super().items_in_order(drawn)
         snapshot = self.seen
-        if snapshot is None or self._searched:
+        if snapshot is None or self._search_text:
             return items
         ranks = {}
         for problem in self.problems():

@@ -170,7 +170,7 @@ class Path(GraphView):
 
     def do_problem(self, by: int) -> None:
         """Go on to the next hop in time, or to the one before."""
-        self._searched = ""
+        self._search_text = ""
         super().do_problem(by)
 
     def recall(self, memory: Any) -> None:
