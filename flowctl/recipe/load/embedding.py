@@ -369,9 +369,11 @@ def expand_networks(
         ]
         if placeholders:
             declared_plugs[placeholders[0]].append(plug)
-        for expansion in expand_plug(path, plug, by_placeholder, notes):
-            if plug_name(expansion) not in repeated:
-                plugs_with_paths.append((path, kept.expanded_plug(expansion, plug_name(plug))))
+        plugs_with_paths += [
+            (path, kept.expanded_plug(expansion, plug_name(plug)))
+            for expansion in expand_plug(path, plug, by_placeholder, notes)
+            if plug_name(expansion) not in repeated
+        ]
     _check_names(spec, copies, notes)
     if notes.problems:
         return spec
