@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Any, ClassVar, Literal
 
 SendOutcome = Literal["accepted", "unconfirmed", "unsent"]
+GivenUp = Literal["", "call", "run"]
 
 
 class FlowError(Exception):
@@ -155,6 +156,9 @@ class Conflict(FlowError):
 
 class Refused(FlowError):
     """The operation is not allowed in the current state of the object."""
+
+    remedy_gives_up: GivenUp = ""
+    """For a refused retry: whether the remedy gives up the failed call, or its whole run."""
 
 
 class Withdrawn(FlowError):

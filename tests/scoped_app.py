@@ -12,7 +12,7 @@ import pytest
 from agentd.local import local_control
 from flowctl import App, Composition, Failure, LocalFlow
 from flowctl.model.calls.calls import Call
-from flowctl.services.calls import replays
+from flowctl.services.calls import failed_calls, retry_checks, retrying
 from flowctl.services.local import run_recipe
 from flowctl.state.store import Store
 from tests.simulation.histories import AdministeredBroker
@@ -174,8 +174,11 @@ def waiting(flow: LocalFlow) -> dict[str, Any]:
 def retry(flow: LocalFlow, calls: list[Call] | None = None) -> None:
     """Retry these failures as named ones, or else all as `errors retry --all` does."""
     control = flow._control
-    chosen = calls or replays.retriable(control, replays.failures(control, replays.Choice()))[0]
-    replays.retry(control, chosen, named=calls is not None)
+    chosen = (
+        calls
+        or retry_checks.retriable(control, failed_calls.failures(control, failed_calls.Choice()))[0]
+    )
+    retrying.retry(control, chosen, named=calls is not None)
     flow.resume()
 
 

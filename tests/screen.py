@@ -22,7 +22,7 @@ from textual import events
 
 from flowctl.base.config.settings import Settings, load
 from flowctl.services.control import Control, open_control
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading, recipes
 from flowctl.tui.app import Cockpit, CockpitOptions
 from flowctl.tui.main_screen import MainScreen
 from tests.stores import NOON, migrate
@@ -172,7 +172,7 @@ class Home:
 
     def apply(self, values: dict[str, Any]) -> None:
         """Apply a recipe."""
-        recipe = recipes.from_values(values, "test")
+        recipe = recipe_reading.from_values(values, "test")
         recipes.apply(self.control, recipes.plan(self.control, recipe))
 
     def play(

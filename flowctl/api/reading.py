@@ -29,7 +29,7 @@ from flowctl.output.render.calls.call_tables import messages
 from flowctl.output.render.calls.failures import explanations
 from flowctl.output.render.calls.found_runs import found_runs
 from flowctl.recipe.syntax.times import moment
-from flowctl.services.calls import failures, replays
+from flowctl.services.calls import failed_calls, failures
 from flowctl.services.control import Control
 from flowctl.services.logs import logs, remote_logs
 from flowctl.services.object_names import scope
@@ -147,7 +147,7 @@ class ReadHandlers:
         now = control.clock.now()
         since, until = (moment(query.get(name, ""), now) for name in ("since", "before"))
         span = CallFilter(since=since, until=until)
-        choice = replays.Choice(
+        choice = failed_calls.Choice(
             processor=query.get("processor", ""),
             socket=query.get("socket", ""),
             type=query.get("type", ""),

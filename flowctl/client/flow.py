@@ -26,21 +26,21 @@ from flowctl.model.calls.call_queries import CallFilter, Cancelled
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import CallStatus
 from flowctl.recipe.syntax import times
-from flowctl.services.calls import calls, canvases, failures, replays
+from flowctl.services.calls import calls, canvases, failed_calls, failures
 from flowctl.services.cluster import processors
 from flowctl.services.local import comparisons
 from flowctl.services.maintenance import database
 from flowctl.services.networks import (
     applying,
     python_flows,
-    recipes,
+    recipe_reading,
     rollouts,
     sockets,
     webhook_addresses,
     withdrawn_code,
 )
 from flowctl.services.records import call_selectors
-from flowctl.services.runs import found_runs, replay_plans, tagged_cancellations
+from flowctl.services.runs import found_runs, replay_plans, replay_sending, tagged_cancellations
 from flowctl.services.waits import waits
 
 if TYPE_CHECKING:
@@ -280,7 +280,7 @@ class Flow:
         if not dry_run:
             database.require_own_schema(control)
             _log_warnings(planned.warnings)
-            replay_plans.carry_out(control, planned)
+            replay_sending.carry_out(control, planned)
         return planned
 
     def explain_errors(
@@ -308,7 +308,9 @@ class Flow:
         control = self._session.control
         period = _period(since, before, control.clock.now())
         call_filter = call_selectors.selecting(control, period, tags, ran_by)
-        choice = replays.Choice(processor=processor, socket=socket, type=type, filter=call_filter)
+        choice = failed_calls.Choice(
+            processor=processor, socket=socket, type=type, filter=call_filter
+        )
         explanations, left_out = failures.explain(control, choice)
         _log_warnings(filter(None, [left_out]))
         return explanations
@@ -465,7 +467,7 @@ class Flow:
         parsed = local.read_one(recipe, variables=variables, warns=False)
         return local.run_local(parsed, inputs, timeout_seconds(timeout))
 
-    def _refuse_other_network(self, recipe: recipes.Recipe) -> None:
+    def _refuse_other_network(self, recipe: recipe_reading.Recipe) -> None:
         network = self._session.settings.network
         name = in_environment(recipe.spec.name, self._session.settings.environment_name)
         if network and name != network:

@@ -19,8 +19,8 @@ from flowctl.portable.tasks.app import App
 from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control
 from flowctl.services.local import imported_code, local, run_recipe
-from flowctl.services.networks import embedded_recipes, recipes
-from flowctl.services.networks.recipes import Recipe
+from flowctl.services.networks import embedded_recipes, recipe_reading
+from flowctl.services.networks.recipe_reading import Recipe
 
 _Place = str | PathLike[str] | NetworkSpec | App | type
 Recipes = _Place | Sequence[_Place]
@@ -73,7 +73,7 @@ def read(
     They are read for the cluster of `control`. For `warns`, see `recipes.plan`.
     """
     if isinstance(recipe, NetworkSpec) and not variables:
-        return [recipes.from_spec(recipe)]
+        return [recipe_reading.from_spec(recipe)]
     from flowctl.services.networks import python_flows
 
     texts = {name: _variable_text(name, value) for name, value in (variables or {}).items()}

@@ -5,7 +5,7 @@ Others can read the changes, and most can be undone.
 A service passes its change as a function, with the objects that it changes. The change and its
 entry are one transaction.
 
-An *entry* (`model/cluster/journal.py`) has the differences from which `networks/undo.py` reverts
+An `Entry` (`model/cluster/journal.py`) has the differences from which `networks/undo.py` reverts
 the change. Writing an entry also checks locks: the store refuses it if another person has locked
 one of its `objects`. Daemons have no `control.author`, and most of their changes have no entry.
 """
@@ -55,11 +55,12 @@ def record_network_change(
     journal, checkout = control.store.journal, control.author.checkout
     recipe = changes if isinstance(changes, Changes) else None
     names = _with_settings(changes) if isinstance(changes, Changes) else changes
-    parts = recipe.changes if recipe else ()
-    edited = (change.name for change in parts if change.edited)
+    recipe_changes = recipe.changes if recipe else ()
+    edited = (change.name for change in recipe_changes if change.edited)
     replaced = list(dict.fromkeys(filter(None, (*edited, restarted))))
     everything = everything or any(
-        change.action == "remove" and change.kind in {"network", "processor"} for change in parts
+        change.action == "remove" and change.kind in {"network", "processor"}
+        for change in recipe_changes
     )
 
     def settings() -> DesiredState | None:
@@ -160,8 +161,8 @@ def note(
     if control.author is None:
         return 0
     is_shared = any(name.partition("/")[0] in _SHARED for name in objects)
-    place = "" if is_shared else network or control.settings.network
-    entry = entry_of(control, action, command, place)
+    network = "" if is_shared else network or control.settings.network
+    entry = entry_of(control, action, command, network)
     return control.store.journal.add(replace(entry, objects=objects, result=result))
 
 
@@ -218,6 +219,20 @@ def entry_of(
         differences=changed,
         comment=author.comment if author else "",
     )
+
+
+def reversal_command(action: str, number: int) -> str:
+    """Return the words of the command that undoes or redoes a change, such as `undo 12`."""
+    return f"{action} {number}"
+
+
+def names_its_target(entry: Entry) -> bool:
+    """Return whether the command of a change had the full name of its network, or an ID to reverse.
+
+    An entry does not store whether an environment was selected; only its command line shows that.
+    """
+    has_id = bool(entry.undoes) and reversal_command(entry.action, entry.undoes) in entry.command
+    return has_id or entry.network in entry.command
 
 
 _SHARED = frozenset(

@@ -11,7 +11,7 @@ import pytest
 
 from flowctl.base.config.settings import Settings, load
 from flowctl.services.control import Control, open_control
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading, recipes
 from flowctl.services.queues import queues
 from flowctl.tui.app import Cockpit, CockpitOptions
 from flowctl.tui.core.background_reads import Link
@@ -42,7 +42,7 @@ def settings(
 
 def _fill(control: Control) -> None:
     control.store.migrate()
-    recipe = recipes.from_values(screen.shop(), "test")
+    recipe = recipe_reading.from_values(screen.shop(), "test")
     recipes.apply(control, recipes.plan(control, recipe))
     flows = control.store.flows
     queues.declare(control, queues.specs_of(flows.sockets(), flows.plugs()))

@@ -21,7 +21,7 @@ from flowctl.model.calls.call_queries import CallFilter, RunCount
 from flowctl.model.local_run import SocketInputs
 from flowctl.services.control import Control, open_control
 from flowctl.services.local import local, run_recipe
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.cluster_fixtures import start_cluster
 from tests.command import Command
@@ -221,7 +221,7 @@ def outcome(control: Control, harvest: run_recipe.RunResults) -> dict[str, Any]:
 
 
 def by_daemons(
-    cluster: Cluster, recipe: recipes.Recipe, given: list[SocketInputs]
+    cluster: Cluster, recipe: recipe_reading.Recipe, given: list[SocketInputs]
 ) -> dict[str, Any]:
     with cluster.control() as control:
         harvest = run_recipe.execute(control, recipe, given, timeout=TIMEOUT)
@@ -233,7 +233,7 @@ def by_daemons(
         return outcome(control, harvest)
 
 
-def by_itself(recipe: recipes.Recipe, given: list[SocketInputs]) -> dict[str, Any]:
+def by_itself(recipe: recipe_reading.Recipe, given: list[SocketInputs]) -> dict[str, Any]:
     with run_recipe.private_home() as settings:
         settings.paths.make()
         with open_control(settings) as control:
@@ -242,7 +242,9 @@ def by_itself(recipe: recipes.Recipe, given: list[SocketInputs]) -> dict[str, An
             return outcome(control, harvest)
 
 
-def both(cluster: Cluster, recipe: recipes.Recipe, given: list[SocketInputs]) -> dict[str, Any]:
+def both(
+    cluster: Cluster, recipe: recipe_reading.Recipe, given: list[SocketInputs]
+) -> dict[str, Any]:
     """Run a recipe both ways and return the outcome, which is one."""
     theirs = by_daemons(cluster, recipe, given)
     assert by_itself(recipe, given) == theirs
@@ -254,7 +256,7 @@ def test_local_and_cluster_runs_give_the_same_results(cluster: Cluster, name: st
     processors, plugs, inputs = FLOWS[name]
     values = {"version": 1, "network": name, "processors": processors, "plugs": plugs}
     given = [run_recipe.read_feed(text, stdin=bytes) for text in inputs]
-    found = both(cluster, recipes.from_values(values, name), given)
+    found = both(cluster, recipe_reading.from_values(values, name), given)
     assert found["calls"]
     cluster.flowctl("delete", "network", name, "-y", "--purge")
 
@@ -283,7 +285,7 @@ def test_shipped_recipes_give_the_same_results_locally(
     if name == "weblog":
         weblog = runpy.run_path(str(folder / "weblog.py"))
         weblog["write_log"](tmp_path / "access.log", 2_000)
-    (recipe,) = recipes.read(str(folder))
+    (recipe,) = recipe_reading.read(str(folder))
     found = both(cluster, recipe, [run_recipe.read_feed(text, stdin=bytes) for text in inputs])
     assert found["results"]
     assert bool(found["failures"]) == (name in ("weblog", "etl"))

@@ -20,7 +20,7 @@ from flowctl.model.cluster.rollouts import Rollout
 from flowctl.model.states import Desired
 from flowctl.services.cluster import socket_pauses
 from flowctl.services.control import Control
-from flowctl.services.networks import applying, canaries, recipes
+from flowctl.services.networks import applying, canaries, recipe_reading
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.cluster_fixtures import start_cluster
 
@@ -57,7 +57,9 @@ class Shop:
         ledger = str(self.folder.with_name("ledger"))
         code = CODE.format(name=name, top=top, needed=needed, ledger=ledger)
         (self.folder / "work.py").write_text(code)
-        (planned,) = applying.plan(self.control, recipes.read(str(self.folder / "shop.yaml")))
+        (planned,) = applying.plan(
+            self.control, recipe_reading.read(str(self.folder / "shop.yaml"))
+        )
         planned = canaries.with_canary(self.control, planned, share)
         applying.carry_out(self.control, [planned], wait=not share, timeout=TIMEOUT)
 
@@ -160,7 +162,7 @@ def release_app(shop: Shop, result: str, share: float = 0, more: str = "") -> No
     tasks = {"source": source, "typed": True, "sockets": {name: name for name in sockets}}
     recipe = shop.folder / "shop.yaml"
     recipe.write_text(json.dumps({"network": "shop", "processors": {"tasks": tasks}}))
-    (planned,) = applying.plan(shop.control, recipes.read(str(recipe)))
+    (planned,) = applying.plan(shop.control, recipe_reading.read(str(recipe)))
     planned = canaries.with_canary(shop.control, planned, share)
     applying.carry_out(shop.control, [planned], wait=not share, timeout=TIMEOUT)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from pathlib import Path
 
-from flowctl.services.calls import failures, replays
+from flowctl.services.calls import failed_calls, failures
 from tests.bench.figures import Notes
 from tests.bench.large import _connect, _databases, _open, best, history
 from tests.bench.options import Options
@@ -49,6 +49,6 @@ def _time(home: Path, url: str) -> float:
         history(control, CALLS)
         with _connect(control.settings.state) as connection:
             connection.cursor().execute(_INPUTS)
-        explain = partial(failures.explain, control, replays.Choice(processor="p00000"))
+        explain = partial(failures.explain, control, failed_calls.Choice(processor="p00000"))
         assert "have country=CH; none" in explain()[0][0].summary
         return best(explain)

@@ -14,7 +14,7 @@ import msgspec
 from flowctl.base.config.settings import load
 from flowctl.services.control import open_control
 from flowctl.services.local import run_recipe
-from flowctl.services.networks.recipes import read
+from flowctl.services.networks.recipe_reading import read
 from tests.bench.figures import Notes
 from tests.bench.options import Options
 

@@ -14,7 +14,7 @@ import psutil
 
 from flowctl.base.config.settings import load
 from flowctl.services.control import open_control
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading, recipes
 from tests import screen
 from tests.bench.cockpit import SILENT, Terminal
 from tests.bench.figures import Notes
@@ -69,7 +69,7 @@ def _fill(home: Path, size: int) -> None:
     with open_control(settings, name="bench") as control:
         control.store.migrate()
         recipe = screen.shop([f"p{number:03}" for number in range(size)])
-        recipes.apply(control, recipes.plan(control, recipes.from_values(recipe, "bench")))
+        recipes.apply(control, recipes.plan(control, recipe_reading.from_values(recipe, "bench")))
 
 
 def _cpu(process: psutil.Process) -> float:

@@ -11,7 +11,7 @@ from flowctl.model.calls.messages import Payload
 from flowctl.model.local_run import SocketInputs
 from flowctl.services.control import open_control
 from flowctl.services.local import local
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading
 from tests.accounts import OWNER, Team
 from tests.command import Command
 from tests.servers.postgres import PostgresServer
@@ -30,7 +30,7 @@ def test_only_accounts_that_read_payloads_compare(
         settings.paths.make()
         with open_control(settings) as control:
             given = [SocketInputs(socket="price.f", payloads=(Payload(b'"4711-x"'),))]
-            local.execute(control, recipes.read(str(file))[0], given)
+            local.execute(control, recipe_reading.read(str(file))[0], given)
         team.add("ana", networks=("shop",))
         team.add("support", hides_payloads=True)
         file.write_text(file.read_text().replace("return x", "return 2 * x"))

@@ -14,7 +14,7 @@ from flowctl.errors import FlowError, StateDenied
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec
-from flowctl.services.calls import calls, replays
+from flowctl.services.calls import calls, retry_checks
 from flowctl.services.control import open_control
 from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
@@ -74,7 +74,7 @@ def test_every_account_sees_the_runs_it_cancelled(team: Team, tmp_path: Path) ->
     settings.paths.make()
     failed = [call("a", run_id=run), call("b", run_id=run, network="billing"), call("c")]
     with open_control(settings, name="test") as control:
-        left, ended = replays.by_cancelled_run(control, failed)
+        left, ended = retry_checks.by_cancelled_run(control, failed)
         assert ([found.id for found in left], [found.id for found in ended]) == (["b", "c"], ["a"])
         assert calls.is_dropped(control, [CallId("queued")])
         assert not calls.is_dropped(control, [CallId("other")])

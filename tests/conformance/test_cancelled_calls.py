@@ -16,7 +16,14 @@ from flowctl.model.calls.messages import Message
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.ids import alone
 from flowctl.model.states import CallStatus, Desired
-from flowctl.services.calls import calls, cancellations, remedies, replays, run_states
+from flowctl.services.calls import (
+    calls,
+    cancellations,
+    failed_calls,
+    remedies,
+    retry_checks,
+    run_states,
+)
 from flowctl.services.control import Control
 from flowctl.services.queues import queues, unrun_calls
 from flowctl.services.runs import run_cancellations
@@ -187,8 +194,8 @@ def test_the_failed_send_of_a_handler_can_be_retried_in_a_cancelled_run(
     end_delays(shop)
     shop.failures()
     control = shop._control
-    failed = replays.failures(control, replays.Choice())
-    assert replays.by_cancelled_run(control, failed) == (failed, [])
+    failed = failed_calls.failures(control, failed_calls.Choice())
+    assert retry_checks.by_cancelled_run(control, failed) == (failed, [])
     if not has_letter:
         control.broker.purge("orders.tasks.work.dead")
     BROKEN.clear()
@@ -239,7 +246,7 @@ def test_a_wish_that_came_too_late_neither_frees_a_limit_nor_forbids_a_retry(
     shop.advance("1m")
     shop.failures()
     assert not shop.approvals(review)
-    assert replays.by_cancelled_run(shop._control, [first.call])[1] == []
+    assert retry_checks.by_cancelled_run(shop._control, [first.call])[1] == []
     BROKEN.clear()
     retry(shop)
     assert first.result() == "first"

@@ -10,7 +10,7 @@ from flowctl.errors import Conflict
 from flowctl.recipe.editing import draft as drafted
 from flowctl.services.control import Control, open_control
 from flowctl.services.editing import drafts
-from flowctl.services.networks import recipes, renaming, undo
+from flowctl.services.networks import recipe_reading, recipes, renaming, undo
 from flowctl.services.networks.network_edits import without_processor
 from flowctl.state.store import Store
 from tests import screen
@@ -21,7 +21,7 @@ def control(store: Store, state_url: str, tmp_path: Path) -> Iterator[Control]:
     settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_STATE": state_url})
     settings.paths.make()
     with open_control(settings, name="test") as opened:
-        recipe = recipes.from_values(screen.shop(), "test")
+        recipe = recipe_reading.from_values(screen.shop(), "test")
         recipes.apply(opened, recipes.plan(opened, recipe))
         yield opened.for_user("cli", "flowctl apply -")
 

@@ -13,7 +13,7 @@ from flowctl.errors import Refused
 from flowctl.model.cluster.access import Right, Role
 from flowctl.services.access import tokens
 from flowctl.services.control import Control, open_control
-from flowctl.services.networks import networks, recipes, undo
+from flowctl.services.networks import networks, recipe_reading, recipes, undo
 from tests.accounts import OWNER, Team
 from tests.screen import home, shop
 from tests.servers.postgres import PostgresServer
@@ -21,7 +21,9 @@ from tests.servers.postgres import PostgresServer
 
 def create(control: Control, name: str = "shop") -> str:
     """Create a network, and return the warnings of its plan."""
-    planned = recipes.plan(control, recipes.from_values(shop(["parse"]) | {"network": name}, "t"))
+    planned = recipes.plan(
+        control, recipe_reading.from_values(shop(["parse"]) | {"network": name}, "t")
+    )
     recipes.apply(control, planned)
     return " ".join(planned.warnings)
 

@@ -17,7 +17,7 @@ from flowctl.model.cluster.journal import Author
 from flowctl.services import change_log
 from flowctl.services.cluster import locks
 from flowctl.services.control import Control, open_control
-from flowctl.services.networks import applying, recipes, renaming
+from flowctl.services.networks import applying, recipe_reading, recipes, renaming
 from flowctl.services.records import call_changes
 from flowctl.state.store import open_store
 from tests import stores
@@ -69,7 +69,7 @@ def bo(ana: Control) -> Control:
 
 
 def apply(control: Control, text: str) -> None:
-    planned = recipes.plan(control, recipes.parse_recipe(text, "", Path.cwd()))
+    planned = recipes.plan(control, recipe_reading.parse_recipe(text, "", Path.cwd()))
     applying.carry_out(control, [planned])
 
 
@@ -128,7 +128,7 @@ def test_lock_does_not_apply_to_a_new_processor_with_the_former_name(
     renaming.rename_processor(ana, "shop/parse", "read")
     locks.lock(ana, "processor", "shop/read")
     spec = ana.store.flows.spec("shop")
-    again = recipes.parse_recipe(RECIPE, "", Path.cwd()).spec.processors[0]
+    again = recipe_reading.parse_recipe(RECIPE, "", Path.cwd()).spec.processors[0]
     stores.apply(ana.store, structs.replace(spec, processors=(*spec.processors, again)))
     record(ana, "after", timedelta(minutes=1))
     record(ana, "before", timedelta(minutes=-1))

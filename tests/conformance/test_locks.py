@@ -27,7 +27,7 @@ from flowctl.services.access import secret_values
 from flowctl.services.calls import calls
 from flowctl.services.cluster import locks, processors
 from flowctl.services.control import Control, open_control
-from flowctl.services.networks import networks, recipes, sockets, undo
+from flowctl.services.networks import networks, recipe_reading, recipes, sockets, undo
 from flowctl.services.queues import queues
 from flowctl.services.records import retention
 from flowctl.state.store import Store
@@ -80,7 +80,7 @@ def with_fields(spec: NetworkSpec, name: str, **fields: Any) -> NetworkSpec:
 
 
 def apply(control: Control, spec: NetworkSpec) -> None:
-    recipe = recipes.Recipe(spec=spec, source="shop.yaml")
+    recipe = recipe_reading.Recipe(spec=spec, source="shop.yaml")
     recipes.apply(control, recipes.plan(control, recipe))
 
 

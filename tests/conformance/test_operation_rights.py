@@ -25,10 +25,10 @@ from flowctl.model.states import AgentStatus, CallStatus, Desired, WorkerStatus
 from flowctl.output.presenters import kinds
 from flowctl.recipe.load.parse import parse
 from flowctl.services.access import tokens
-from flowctl.services.calls import cancellations, queued, replays
+from flowctl.services.calls import cancellations, queued, retrying
 from flowctl.services.cluster import fleet, locks, processors
 from flowctl.services.control import Control, open_control
-from flowctl.services.networks import network_requests, recipes, renaming, undo
+from flowctl.services.networks import network_requests, recipe_reading, recipes, renaming, undo
 from flowctl.services.operations import OPERATIONS, find
 from flowctl.services.queues import backlog, queues, trash
 from flowctl.services.records import call_changes, retention
@@ -64,7 +64,7 @@ class Shop:
         name, store = self.name, owner.store
         self.queue, self.agent = f"{name}.parse.rows", f"{name}-host"
         self.failed, self.running, self.waiting = new_id(), new_id(), new_id()
-        recipe = recipes.from_spec(parse(RECIPE.format(name=name)))
+        recipe = recipe_reading.from_spec(parse(RECIPE.format(name=name)))
         recipes.apply(self.owner, recipes.plan(self.owner, recipe))
         processors.scale(self.owner, f"{name}/parse", "3")
         stores.beat(store, "host")
@@ -216,7 +216,7 @@ def undo_last(control: Control, shop: Shop) -> None:
 
 CASES = {name: case_of(name, **use) for name, use in USES.items()} | {
     "errors rm": Case(OPERATE, lambda control, shop: removed_failures.remove(control, failure(shop))),
-    "errors retry": Case(OPERATE, lambda control, shop: replays.retry(control, failure(shop))),
+    "errors retry": Case(OPERATE, lambda control, shop: retrying.retry(control, failure(shop))),
     "cancel run": Case(SEND, lambda control, shop: cancellations.request_run(control, shop.running)),
     "cancel queued": Case(SEND, lambda control, shop: cancellations.request(control, shop.waiting)),
     "delete calls": Case(

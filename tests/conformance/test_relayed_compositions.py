@@ -16,7 +16,7 @@ from flowctl.model.calls.canvas import Canvas
 from flowctl.model.calls.messages import RESULT_PLUG
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.planning import canvas_transaction
-from flowctl.services.calls import calls, queued, replays
+from flowctl.services.calls import calls, queued, replays, retry_checks
 from flowctl.services.local import trials
 from flowctl.services.queues import queues, unrun_calls
 from flowctl.state.calls import canvas_ends
@@ -129,7 +129,7 @@ def test_a_step_below_an_omitted_part_is_not_retried(
         patch.setattr(Canvas, "is_tolerated", False)
         assert entry.send("top").result() == []
     forget_positions(store)
-    assert replays.retriable(flow._control, flow.failures())[0] == []
+    assert retry_checks.retriable(flow._control, flow.failures())[0] == []
     with pytest.raises(Refused, match="has continued without it"):
         retry(flow, flow.failures())
 

@@ -23,9 +23,9 @@ from flowctl.model.cluster.evidence import evidence_of
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.states import CallStatus
 from flowctl.planning import rollout_reports, verdict
-from flowctl.services.calls import replays, rollout_remedies
+from flowctl.services.calls import retrying, rollout_remedies
 from flowctl.services.control import Control
-from flowctl.services.networks import applying, recipes, rollouts, withdrawn_code
+from flowctl.services.networks import applying, recipe_reading, rollouts, withdrawn_code
 from flowctl.services.records import commit_events
 from flowctl.state.store import Store
 from schedulerd.rollouts import judge_all
@@ -178,7 +178,7 @@ def test_a_retry_is_suggested_while_it_would_run_calls(release: Release, is_caug
             "errors retry --ran-by n@2" in rollout_remedies.remedy(control, ended)
         ) is not is_caught
     if not is_caught:
-        replays.retry(owner, owner.store.traffic.calls.find([id_]), None, named=False)
+        retrying.retry(owner, owner.store.traffic.calls.find([id_]), None, named=False)
         assert rollout_remedies.remedy(owner, ended) == ""
 
 
@@ -195,7 +195,7 @@ def test_the_way_back_after_a_promotion_names_each_processor(release: Release) -
 
 def test_applying_the_code_of_a_canary_again_reports_its_share(release: Release) -> None:
     text = f"network: n\nprocessors:\n  p: {{source: {{code: '{NEW}'}}, sockets: {{f: {{}}}}}}"
-    plans = applying.plan(release.owner, [recipes.parse_recipe(text, "n.yaml", Path("/"))])
+    plans = applying.plan(release.owner, [recipe_reading.parse_recipe(text, "n.yaml", Path("/"))])
     applied: list[applying.Applied] = []
     assert not applying.carry_out(release.owner, plans, on_applied=applied.append)
     assert "nothing to change; canary n@2 of p gets 10% of the runs" in applied[0].summary
@@ -209,7 +209,7 @@ def reviewed(control: Control, code: str, share: str | None = None, more: str = 
     """Return the warnings of an apply about withdrawn code."""
     processor = f"{{source: {{code: '{code}'}}, sockets: {{f: {{}}}}, {more}}}"
     text = f"network: n\nprocessors:\n  p: {processor}"
-    plans = applying.plan(control, [recipes.parse_recipe(text, "n.yaml", Path("/"))])
+    plans = applying.plan(control, [recipe_reading.parse_recipe(text, "n.yaml", Path("/"))])
     plans = rollouts.with_canaries(control, plans, share)
     (planned,) = withdrawn_code.review(control, plans, may_refuse=share is None)
     return [warning for warning in planned.warnings if "withdrawn release" in warning]
@@ -305,7 +305,7 @@ def test_the_canary_of_a_recipe_is_the_default(tmp_path: Path) -> None:
     with connect(f"sqlite:///{tmp_path}/state.db", tmp_path) as control:
         stores.migrate(control.store)
         deployed(control.for_user("cli"))
-        plans = applying.plan(control, [recipes.parse_recipe(text, "n.yaml", Path("/"))])
+        plans = applying.plan(control, [recipe_reading.parse_recipe(text, "n.yaml", Path("/"))])
 
         def planned(share: str | None = None, within: float = 0.0) -> tuple[float, float] | None:
             canary = rollouts.with_canaries(control, plans, share, within)[0].canary

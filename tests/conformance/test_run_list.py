@@ -19,7 +19,7 @@ from flowctl.output.presenters.selection import Selection
 from flowctl.output.render.basics.lines import line
 from flowctl.output.render.basics.listing import arrange, board, filter_for
 from flowctl.output.render.calls import run_lists
-from flowctl.services.calls import cancellations, remedies, replays
+from flowctl.services.calls import cancellations, remedies, replays, retry_checks, retrying
 from flowctl.services.records import call_pages
 from flowctl.services.runs import run_calls, run_list, run_loader
 from flowctl.services.runs.traced_runs import RunReader
@@ -241,8 +241,8 @@ def test_a_replayed_failure_names_its_replay_and_advises_no_other(flow: LocalFlo
         assert ("replayed as", new[:12]) in kinds.sheet(control, "run", handle.id).properties
         failed = run_calls.failed(control, handle.id)
         with pytest.raises(Refused) as named:
-            replays.retry(control, failed, named=True)
-        notes = replays.retriable(control, failed)[1]
+            retrying.retry(control, failed, named=True)
+        notes = retry_checks.retriable(control, failed)[1]
         for error in (named.value, remedies.nothing_retried(control, failed, notes)):
             assert replayed in error.message + error.remedy
             assert "flowctl replay" not in error.message + error.remedy

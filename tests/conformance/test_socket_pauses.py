@@ -17,7 +17,7 @@ from flowctl.services.calls import schedules
 from flowctl.services.cluster import health
 from flowctl.services.control import Control, open_control
 from flowctl.services.editing import copies
-from flowctl.services.networks import recipes, renaming, undo, versions
+from flowctl.services.networks import recipe_reading, recipes, renaming, undo, versions
 from flowctl.services.sources.planned_code import Origin
 from flowctl.state.store import Store
 
@@ -35,7 +35,7 @@ CHARGE = "charge: {every: 1h}"
 
 
 def apply(control: Control, tasks: str = CHARGE, other: str = "") -> recipes.Plan:
-    recipe = recipes.from_spec(parse(RECIPE.format(tasks=tasks, other=other)))
+    recipe = recipe_reading.from_spec(parse(RECIPE.format(tasks=tasks, other=other)))
     planned = recipes.plan(control, recipe, origin=Origin.RECIPE)
     recipes.apply(control.for_user("cli"), planned)
     return planned

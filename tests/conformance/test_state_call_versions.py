@@ -17,12 +17,12 @@ from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Role
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.changes.diff import with_edited
-from flowctl.services.calls.replays import Repeat
+from flowctl.services.calls.repeating import Repeat
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.networks import networks, recipes, renaming, undo, versions
+from flowctl.services.networks import networks, recipe_reading, recipes, renaming, undo, versions
 from flowctl.services.records.call_selectors import selecting
-from flowctl.services.runs import replay_plans
+from flowctl.services.runs import replay_plans, replay_sending
 from flowctl.state.store import Store, open_store
 from tests.accounts import Team
 from tests.conformance.test_state_embedded_networks import billing, user
@@ -39,7 +39,7 @@ def control(store: Store, state_url: str, tmp_path: Path) -> Iterator[Control]:
 
 
 def apply(control: Control, spec: NetworkSpec, edited: str = "") -> None:
-    planned = recipes.plan(control, recipes.Recipe(spec=spec, source="recipe.yaml"))
+    planned = recipes.plan(control, recipe_reading.Recipe(spec=spec, source="recipe.yaml"))
     files = {edited: ("work.py",)} if edited else {}
     recipes.apply(control, replace(planned, changes=with_edited(planned.changes, spec, files)))
 
@@ -148,7 +148,7 @@ def test_accounts_number_versions_and_replay_within_their_rights(
         def replay(name: str) -> list[Repeat]:
             with log_in(team.url(name), tmp_path) as control:
                 which = selecting(control, CallFilter(), ran_by="shop/parse@1")
-                return replay_plans.carry_out(control, replay_plans.plan(control, which))
+                return replay_sending.carry_out(control, replay_plans.plan(control, which))
 
         with pytest.raises(Denied, match="may not read the inputs"):
             replay("replay_hidden")

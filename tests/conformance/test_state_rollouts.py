@@ -27,6 +27,7 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.networks import (
     applying,
     canaries,
+    recipe_reading,
     recipes,
     renaming,
     rollouts,
@@ -66,7 +67,7 @@ def deployed(control: Control) -> Control:
 def plan(control: Control, code: str, network: str = "n", **keys: Any) -> recipes.Plan:
     values = {"source": {"code": code}, "sockets": {"f": {}}, **keys}
     text = json.dumps({"network": network, "processors": {"p": values}})
-    (planned,) = applying.plan(control, [recipes.parse_recipe(text, "n.yaml", Path("/"))])
+    (planned,) = applying.plan(control, [recipe_reading.parse_recipe(text, "n.yaml", Path("/"))])
     return planned
 
 

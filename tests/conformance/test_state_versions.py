@@ -20,7 +20,7 @@ from flowctl.model.networks.limits import Scale
 from flowctl.model.states import Desired
 from flowctl.services.cluster import locks, processors
 from flowctl.services.control import Control, open_control
-from flowctl.services.networks import networks, recipes, renaming, undo, versions
+from flowctl.services.networks import networks, recipe_reading, recipes, renaming, undo, versions
 from flowctl.state.store import Store
 from tests.accounts import Team
 from tests.conformance.test_state_released import released, released_url
@@ -59,7 +59,7 @@ def concurrency_at(control: Control, version: str) -> int:
 
 def apply(control: Control, comment: str = "", **fields: object) -> None:
     spec = shop(**fields)
-    planned = recipes.plan(control, recipes.Recipe(spec=spec, source="shop.yaml"))
+    planned = recipes.plan(control, recipe_reading.Recipe(spec=spec, source="shop.yaml"))
     recipes.apply(control.with_comment(comment), planned)
 
 

@@ -22,7 +22,7 @@ from flowctl.errors import BrokerUnavailable, Denied, ForeignQueue, QueueMismatc
 from flowctl.model.ids import new_id
 from flowctl.services.cluster import connections
 from flowctl.services.control import open_control
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading, recipes
 from tests import stores
 from tests.cluster import until
 from tests.servers.authority import Authority
@@ -148,7 +148,9 @@ def test_a_network_cannot_take_the_queue_of_another_application(
     with open_control(settings) as control:
         stores.migrate(control.store)
         control.broker.check()
-        planned = recipes.plan(control, recipes.Recipe(spec=stores.shop(name=network), source=""))
+        planned = recipes.plan(
+            control, recipe_reading.Recipe(spec=stores.shop(name=network), source="")
+        )
         with pytest.raises(ForeignQueue, match=f"{network}.store.save"):
             recipes.apply(control, planned)
         assert control.store.flows.networks() == []

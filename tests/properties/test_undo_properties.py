@@ -21,7 +21,7 @@ from flowctl.services import change_log
 from flowctl.services.calls import gates_and_data
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
-from flowctl.services.networks import network_edits, networks, recipes, undo
+from flowctl.services.networks import network_edits, networks, recipe_reading, recipes, undo
 from flowctl.services.queues import queues
 from tests.stores import apply, beat, empty, outgoing, processor, shop
 
@@ -74,7 +74,7 @@ def _variant(control: Control, name: str) -> None:
             for spec in present.processors
         ),
     )
-    recipes.apply(control, recipes.plan(control, recipes.from_spec(spec)))
+    recipes.apply(control, recipes.plan(control, recipe_reading.from_spec(spec)))
 
 
 def _serve(control: Control, name: str) -> None:

@@ -20,7 +20,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import earlier_replays, replays, run_states
+from flowctl.services.calls import earlier_replays, failed_calls, run_states
 from flowctl.services.runs.run_waits import WaitReader
 from tests import advice
 from tests.simulation.compositions import Failed
@@ -151,7 +151,7 @@ class Follower:
         failed = [
             call for call in records.with_status(run, [CallStatus.FAILED]) if not call.is_caught
         ]
-        failed = replays.not_replayed(control, failed) if state.failed else []
+        failed = failed_calls.not_retried(control, failed) if state.failed else []
         replayed = earlier_replays.of_calls(control, failed)
         failed = [call for call in failed if call.id not in replayed]
         if state.has_ended:

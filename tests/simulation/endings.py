@@ -15,7 +15,15 @@ from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.values import JSON
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls, handled_failures, replays, unhandled_failures
+from flowctl.services.calls import (
+    calls,
+    failed_calls,
+    handled_failures,
+    repeating,
+    retry_checks,
+    retrying,
+    unhandled_failures,
+)
 from flowctl.services.control import Control
 from flowctl.services.queues import cancelled_runs, queues
 from flowctl.services.runs import removed_failures
@@ -41,18 +49,20 @@ class Endings:
         failed = CallFilter(status=(CallStatus.FAILED,), all_records=True, limit=_ANY.limit)
         named = []
         for call in calls.page(control, failed)[0]:
-            if replays.retriable(control, [call])[0]:
+            if retry_checks.retriable(control, [call])[0]:
                 named.append(call.id)
                 continue
             with suppress(Refused):
-                if replays.retry(control, [call], named=True):
+                if retrying.retry(control, [call], named=True):
                     yield Violation("a final failure is retried", call.socket)
         required = {call.id for call in self._trial.retriable() if self._is_recorded(call)}
-        chosen = replays.failures(control, replays.Choice(names=tuple(named))) if named else []
-        retried = {repeat.old.id for repeat in replays.retry(control, chosen, named=True)}
+        chosen = (
+            failed_calls.failures(control, failed_calls.Choice(names=tuple(named))) if named else []
+        )
+        retried = {repeat.old.id for repeat in retrying.retry(control, chosen, named=True)}
         if retried != required:
             yield Violation("other calls are retried by name", f"{len(retried)} of {len(required)}")
-        replays.retry(control, replays.unrecorded(control, replays.Choice(filter=_ANY)))
+        retrying.retry(control, failed_calls.unrecorded(control, failed_calls.Choice(filter=_ANY)))
 
     def _is_recorded(self, call: Call) -> bool:
         return bool(self._control.store.traffic.calls.find([call.id]))
@@ -62,11 +72,11 @@ class Endings:
         control = self._control
         retriable = self._trial.retriable()
         edited = [call for call in retriable if self._has_plain_input(call)]
-        replays.retry(control, [call for call in retriable if call not in edited])
+        retrying.retry(control, [call for call in retriable if call not in edited])
         for call in edited:
-            given = replays.read_input(control, call)
+            given = repeating.read_input(control, call)
             kind = JSON if given.content_type == ARGUMENTS else given.content_type
-            (repeat,) = replays.retry(control, [call], Payload(given.body, kind), named=True)
+            (repeat,) = retrying.retry(control, [call], Payload(given.body, kind), named=True)
             if repeat.run_id != call.run_id:
                 yield Violation("a retry leaves its run", call.socket)
 
@@ -91,7 +101,7 @@ class Endings:
             if counts != [1, len(letters) - 1] or cancelled_runs.describe_left_out(control, queue):
                 yield Violation("dead letters are not sent", f"{counts} of {len(letters)}")
             sent |= {letter.id for letter in letters}
-        replays.retry(control, [call for call in retriable if call.id not in sent])
+        retrying.retry(control, [call for call in retriable if call.id not in sent])
 
     def retry_records(self) -> Iterator[Violation]:
         """Delete the dead letters first, unless only these have the places in gathers and joins."""
@@ -105,16 +115,16 @@ class Endings:
         retriable = self._trial.retriable()
         if before != {call.id for call in retriable}:
             yield Violation("a recorded failure needs its dead letter", str(len(before)))
-        replays.retry(control, retriable)
+        retrying.retry(control, retriable)
 
     def give_up(self) -> Iterator[Violation]:
         """After `flowctl errors rm --all`, nothing is left of these failures."""
         control = self._control
-        which = replays.Choice(filter=_ANY, repeated=True)
-        chosen = replays.failures(control, which) + replays.unrecorded(control, which)
+        which = failed_calls.Choice(filter=_ANY, repeated=True)
+        chosen = failed_calls.failures(control, which) + failed_calls.unrecorded(control, which)
         if chosen:
             removed_failures.remove(control, chosen)
-        left = {call.id for call in replays.failures(control, which)}
+        left = {call.id for call in failed_calls.failures(control, which)}
         left |= {call.id for call in unhandled_failures.find(control)}
         left |= {letter.id for letters in dead_letters(control).values() for letter in letters}
         if sockets := sorted(call.socket for call in chosen if call.id in left):

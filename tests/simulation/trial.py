@@ -17,9 +17,17 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Message, SendOptions
 from flowctl.model.calls.waits import Wait
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import approvals, calls, cancellations, replays, schedules
+from flowctl.services.calls import (
+    approvals,
+    calls,
+    cancellations,
+    failed_calls,
+    retry_checks,
+    retrying,
+    schedules,
+)
 from flowctl.services.control import Control
-from flowctl.services.networks import embedded_recipes, recipes, sockets
+from flowctl.services.networks import embedded_recipes, recipe_reading, recipes, sockets
 from flowctl.services.records import tags
 from flowctl.services.runs import run_cancellations
 from flowctl.services.waits import joins
@@ -63,7 +71,7 @@ class Observed:
 def apply(control: Control, documents: dict[str, Document]) -> None:
     """Plan and apply recipes in their order."""
     for name, document in documents.items():
-        recipe = recipes.from_values(json.loads(json.dumps(document)), name)
+        recipe = recipe_reading.from_values(json.loads(json.dumps(document)), name)
         recipe = recipes.as_copy(control, recipe)
         embedded_recipes.check(control, [recipe])
         recipes.apply(control, recipes.plan(control, recipe))
@@ -255,14 +263,14 @@ class Trial:
     def repair_and_retry(self) -> None:
         """Do what `flowctl errors retry --all` does, for the sockets of this flow."""
         self.repair()
-        replays.retry(self._control, self.retriable())
+        retrying.retry(self._control, self.retriable())
 
     def retriable(self) -> list[Call]:
         control = self._control
-        which = replays.Choice(filter=CallFilter(limit=_ALL))
-        chosen = replays.failures(control, which) + replays.unrecorded(control, which)
+        which = failed_calls.Choice(filter=CallFilter(limit=_ALL))
+        chosen = failed_calls.failures(control, which) + failed_calls.unrecorded(control, which)
         chosen = [call for call in chosen if self.name_of(call.socket)]
-        return replays.retriable(control, chosen)[0]
+        return retry_checks.retriable(control, chosen)[0]
 
     def observe(self) -> Observed:
         failed = [

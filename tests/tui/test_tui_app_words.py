@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.model.networks.words import OF_APPS, OF_RECIPES
-from flowctl.services.networks import environment_removal, recipes
+from flowctl.services.networks import environment_removal, recipe_reading, recipes
 from flowctl.tui.commands import menu
 from flowctl.tui.commands.helping import help_lines, option_lines
 from flowctl.tui.core.actions import Action, Group
@@ -104,7 +104,7 @@ def test_confirmation_and_report(home: Home) -> None:
 @pytest.mark.slow
 def test_copy_whose_deletion_is_not_complete_is_listed(home: Home) -> None:
     staging = home.control.in_environment("staging")
-    copy = recipes.as_copy(staging, recipes.from_values(screens.shop(), "test"))
+    copy = recipes.as_copy(staging, recipe_reading.from_values(screens.shop(), "test"))
     recipes.apply(staging, recipes.plan(staging, copy))
     user = home.control.for_user("cli", "flowctl delete environment staging")
     next(environment_removal.remove(user, ["shop--staging"], purge=True))

@@ -10,7 +10,7 @@ from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import replays
+from flowctl.services.calls import failed_calls
 from flowctl.services.queues import queues
 from tests import stores
 from tests.command import Command
@@ -174,7 +174,7 @@ def test_failure_is_deleted_after_confirmation(ran: Home) -> None:
         await screen.until_shows("deleted")
 
     ran.play(play)
-    assert not replays.failures(ran.control, replays.Choice())
+    assert not failed_calls.failures(ran.control, failed_calls.Choice())
 
 
 @pytest.mark.slow

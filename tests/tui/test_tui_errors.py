@@ -6,7 +6,7 @@ from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import cancellations, replays
+from flowctl.services.calls import cancellations, failed_calls
 from flowctl.services.queues import queues
 from flowctl.tui.widgets.textual_internals import cells
 from tests import stores
@@ -101,7 +101,7 @@ def test_deleting_failures_requires_typing_the_name(failed: Home) -> None:
         await screen.until_shows("2 failures deleted")
 
     failed.play(play, size=(120, 30))
-    assert len(replays.failures(failed.control, replays.Choice())) == 3
+    assert len(failed_calls.failures(failed.control, failed_calls.Choice())) == 3
 
 
 @pytest.mark.slow

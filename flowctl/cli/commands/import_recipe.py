@@ -13,7 +13,7 @@ from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, print_message, save, show_document, warn_ignored
 from flowctl.cli.frame.session import read_stdin, session_of
 from flowctl.errors import InvalidInput
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading
 
 app = command_app()
 
@@ -43,14 +43,16 @@ def import_(
     """
     flags = session_of(ctx).flags
     is_file = bool(output) and output not in set(OutputFormat)
-    converted = recipes.convert(file, stdin=read_stdin() if file == "-" else b"")
+    converted = recipe_reading.convert(file, stdin=read_stdin() if file == "-" else b"")
     source = "stdin" if file == "-" else file
     if is_file:
         if file != "-" and Path(output).exists() and Path(output).samefile(file):
             raise InvalidInput(f"{output} is the description itself", remedy="name another file")
         save(output, converted.text.encode())
     elif output in (OutputFormat.JSON, OutputFormat.JSONL):
-        show_document(recipes.document(converted.text), replace(flags, output=OutputFormat(output)))
+        show_document(
+            recipe_reading.document(converted.text), replace(flags, output=OutputFormat(output))
+        )
     else:
         is_other = output in (OutputFormat.NAME, OutputFormat.CSV, OutputFormat.WIDE)
         warn_ignored(flags, {f"-o {output}": is_other}, "on a recipe")

@@ -46,9 +46,11 @@ from flowctl.recipe.syntax.times import moment, seconds
 from flowctl.services.control import Control
 from flowctl.services.networks import (
     applying,
+    recipe_reading,
     recipes,
     release_order,
     rollouts,
+    saved_plans,
     versions,
     withdrawn_code,
 )
@@ -190,7 +192,7 @@ def plan(
     if strict:
         _refuse_warnings(plans)
     if out:
-        save(out, recipes.save(plans))
+        save(out, saved_plans.save(plans))
         option = f" --canary {canary}" if canary else ""
         print_message(session.flags, f"plan saved; to apply it: flowctl apply --plan {out}{option}")
     if failed := {comparison.conclusion.value for comparison in compared if not comparison.passed}:
@@ -201,7 +203,7 @@ def plan(
 def _compare(
     session: Session,
     control: Control,
-    parsed_recipes: Sequence[recipes.Recipe],
+    parsed_recipes: Sequence[recipe_reading.Recipe],
     plans: Sequence[Plan],
     since: datetime,
     sockets: Sequence[str] | None,
@@ -424,7 +426,7 @@ def _saved_plans(control: Control, file: str) -> list[Plan]:
 @ssh_calls.on_client
 def _read_saved(file: str) -> bytes:
     content = read_bytes(file)
-    recipes.name_sources(saved.recipe.spec for saved in recipes.read_saved(content, file))
+    saved_plans.name_sources(saved.recipe.spec for saved in saved_plans.read_saved(content, file))
     return content
 
 
@@ -489,7 +491,7 @@ def export(
         _show_text(session, recipes.export(control, name))
 
 
-def _show_merged(session: Session, parsed_recipes: Sequence[recipes.Recipe]) -> None:
+def _show_merged(session: Session, parsed_recipes: Sequence[recipe_reading.Recipe]) -> None:
     recipe, *others = parsed_recipes
     if others:
         sources = ", ".join(parsed.source for parsed in parsed_recipes)
@@ -498,7 +500,7 @@ def _show_merged(session: Session, parsed_recipes: Sequence[recipes.Recipe]) -> 
     warn_ignored(session.flags, {"--environment": session.flags.environment}, "on a merged recipe")
     for warning in recipe.warnings:
         print_message(session.flags, f"warning: {warning}")
-    _show_text(session, recipes.text(recipe))
+    _show_text(session, recipe_reading.text(recipe))
 
 
 def _show_text(session: Session, text: str) -> None:
@@ -510,7 +512,7 @@ def _show_text(session: Session, text: str) -> None:
     if session.flags.output is OutputFormat.CSV:
         raise InvalidInput("a recipe cannot be written as CSV", remedy="use -o yaml or -o json")
     if session.flags.output in (OutputFormat.JSON, OutputFormat.JSONL) or session.flags.jq:
-        show_document(recipes.document(text), session.flags)
+        show_document(recipe_reading.document(text), session.flags)
     else:
         note_handled("-o yaml")
         emit(text)
@@ -524,7 +526,7 @@ def _read_recipes(
     celery: list[str] | None,
     django: str,
     assignments: list[str] | None,
-) -> list[recipes.Recipe]:
+) -> list[recipe_reading.Recipe]:
     """Read the argument, `--celery` or `--django`, and then each `--file`, with the variables."""
     from flowctl.services.networks import python_flows
 
@@ -554,7 +556,7 @@ def _read_recipes(
             parsed_recipes = read(control=control)
     else:
         parsed_recipes = read(applied=applied)
-    recipes.name_sources(recipe.spec for recipe in parsed_recipes)
+    saved_plans.name_sources(recipe.spec for recipe in parsed_recipes)
     return [with_checkout(recipe) for recipe in parsed_recipes]
 
 

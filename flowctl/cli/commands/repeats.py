@@ -1,7 +1,7 @@
 """`errors` and `replay`: failed calls, and running calls again with the same or another input.
 
 `errors retry` repeats a failed call within its run, and `replay` repeats a call as a new run. A
-`Choice` selects failures; `replays.unrecorded` adds the dead letters whose calls have no record.
+`Choice` selects failures; `failed_calls.unrecorded` adds the dead letters without a record.
 """
 
 from __future__ import annotations
@@ -60,8 +60,19 @@ from flowctl.output.render.basics.table import Table, cut_footer, tables
 from flowctl.output.render.calls.call_tables import errors as errors_view
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.recipe.syntax.times import moment
-from flowctl.services.calls import calls, earlier_replays, handled_failures, remedies, replays
-from flowctl.services.calls.replays import Choice, Repeat
+from flowctl.services.calls import (
+    calls,
+    earlier_replays,
+    failed_calls,
+    handled_failures,
+    remedies,
+    repeating,
+    replays,
+    retry_checks,
+    retrying,
+)
+from flowctl.services.calls.failed_calls import Choice
+from flowctl.services.calls.repeating import Repeat
 from flowctl.services.control import Control
 from flowctl.services.editing.editor import edit_text as in_editor
 from flowctl.services.networks import sockets
@@ -147,13 +158,13 @@ def ls(
         )
         if is_whole(ctx, session.flags, "limit"):
             pages = tables(
-                replays.failure_pages(control, choice),
+                failed_calls.failure_pages(control, choice),
                 partial(_errors_table, control, is_page=True),
             )
             show_whole(pages, session.flags, lambda: _refuse_unknown(control, choice))
             return
         one_more = replace(choice.filter, limit=limit + 1)
-        failed = replays.failures(control, replace(choice, filter=one_more))
+        failed = failed_calls.failures(control, replace(choice, filter=one_more))
         if not failed:
             _refuse_unknown(control, choice)
         footer = cut_footer(len(failed), limit, "--limit")
@@ -202,7 +213,7 @@ def show(ctx: typer.Context, names: Names = None) -> None:
     if not names:
         raise InvalidInput("no call given", remedy="`flowctl errors` lists failed calls")
     with session.control() as control:
-        for call in replays.failures(control, Choice(names=_call_ids(names))):
+        for call in failed_calls.failures(control, Choice(names=_call_ids(names))):
             show_sheet(kinds.sheet(control, "call", call.id), session.flags)
 
 
@@ -230,7 +241,7 @@ def explain(
     For each task and exception, it compares fields of the input, version, host and time, and
     reports only what chance does not explain. Times, tags and the version limit both sides.
     """
-    from flowctl.services.calls import failures  # other commands here do not need it
+    from flowctl.services.calls import failures
 
     session = session_of(ctx)
     if recipe and not test:
@@ -310,7 +321,7 @@ def retry(
             warning = handled_failures.retry_warning(control, chosen)
             session.confirm_despite(warning, f"Retry {plural(len(chosen), 'call')}?", yes=yes)
             new_input = _new_input(control, chosen[0], edit, input_, text=text) if chosen else None
-            repeats = replays.retry(control, chosen, new_input, named=is_named)
+            repeats = retrying.retry(control, chosen, new_input, named=is_named)
             _show_repeats(session, control, repeats, "sent again")
 
 
@@ -325,7 +336,7 @@ def _retriable(
     if not failed:
         print_message(session.flags, "no matching failed calls")
         return []
-    chosen, notes = replays.retriable(control, failed, needs_input=needs_input)
+    chosen, notes = retry_checks.retriable(control, failed, needs_input=needs_input)
     if not chosen:
         raise remedies.nothing_retried(control, failed, notes)
     for note in notes:
@@ -334,7 +345,7 @@ def _retriable(
 
 
 def _failures(control: Control, choice: Choice) -> list[Call]:
-    chosen = replays.failures(control, choice) + replays.unrecorded(control, choice)
+    chosen = failed_calls.failures(control, choice) + failed_calls.unrecorded(control, choice)
     if not chosen:
         _refuse_unknown(control, choice)
     return chosen
@@ -346,7 +357,7 @@ def _selected_failures(control: Control, choice: Choice, *, of_runs: bool) -> It
     if not of_runs:
         yield _failures(control, choice)
         return
-    from flowctl.services.runs import run_calls  # other commands here do not need it
+    from flowctl.services.runs import run_calls
 
     if not choice.names:
         raise InvalidInput("--run needs IDs", remedy="flowctl ls runs --status failed")
@@ -376,8 +387,8 @@ def rm(
     with session.control() as control:
         call_filter = call_filter_of(control, since, before, tag, ran_by)
         choice = _choice_by_ids_or_filters(names, every, processor, socket, type_, call_filter)
-        chosen = replays.failures(control, replace(choice, repeated=True))
-        chosen += replays.unrecorded(control, choice)
+        chosen = failed_calls.failures(control, replace(choice, repeated=True))
+        chosen += failed_calls.unrecorded(control, choice)
         if not chosen:
             _refuse_unknown(control, choice)
             print_message(session.flags, "no matching failed calls")
@@ -467,7 +478,7 @@ def _replay_selected(
     session: Session, control: Control, call_filter: CallFilter, *, dry_run: bool, yes: bool
 ) -> None:
     from flowctl.output.render.calls.replay_plans import plan_text
-    from flowctl.services.runs import replay_plans  # other commands here do not need them
+    from flowctl.services.runs import replay_plans, replay_sending
 
     flags = session.flags
     if dry_run:
@@ -479,7 +490,7 @@ def _replay_selected(
     if plan.calls:
         session.confirm(f"Repeat {plural(len(plan.calls), 'call')}?", yes=yes)
     lines = ProgressLines(partial(print_message, flags), control.clock.monotonic)
-    repeats = replay_plans.carry_out(control, plan, lines.show)
+    repeats = replay_sending.carry_out(control, plan, lines.show)
     if repeats or is_for_programs(flags):
         _show_repeats(session, control, repeats, "replayed")
 
@@ -492,7 +503,7 @@ def _preview_named(
     *,
     text: bool,
 ) -> None:
-    from flowctl.services.runs import replay_plans  # other commands here do not need it
+    from flowctl.services.runs import replay_plans
 
     named = [calls.find(control, name) for name in names]
     edited = _new_input(control, named[0], False, input_option, text=text)
@@ -576,7 +587,7 @@ def _input_bytes(input_option: str) -> bytes:
 
 
 def _edit_input(control: Control, call: Call) -> Payload:
-    before = replays.read_input(control, call)
+    before = repeating.read_input(control, call)
     if before.content_type.startswith("text/"):
         after = in_editor(before.body.decode(), ".txt")
         return Payload(body=after.encode(), content_type=before.content_type)
@@ -600,5 +611,5 @@ def _show_repeats(session: Session, control: Control, repeats: list[Repeat], ver
         print_message(session.flags, f"{plural(len(repeats), 'call')} {verb}")
     for note in dict.fromkeys(note for repeat in repeats for note in repeat.notes):
         print_message(session.flags, note)
-    socket_addresses = replays.by_socket(control, [repeat.old for repeat in repeats])
+    socket_addresses = repeating.by_socket(control, [repeat.old for repeat in repeats])
     report_unserved(session, control, sorted(queue_of(*address) for address in socket_addresses))

@@ -44,7 +44,7 @@ from flowctl.recipe.syntax.times import seconds
 from flowctl.services.control import Control
 from flowctl.services.local import local as local_run
 from flowctl.services.local import run_recipe, trials
-from flowctl.services.networks import embedded_recipes, recipes
+from flowctl.services.networks import embedded_recipes, recipe_reading
 
 app = command_app()
 
@@ -154,7 +154,7 @@ def _refuse_mix(*, local: bool, here: bool, slots: int, post_mortem: bool) -> No
 def _run(
     session: Session,
     control: Control,
-    recipe: recipes.Recipe,
+    recipe: recipe_reading.Recipe,
     given: list[SocketInputs],
     slots: int,
     limit: float,
@@ -188,7 +188,7 @@ def given_inputs(
 
 def one_recipe(
     session: Session, places: Sequence[str], assignments: Sequence[str] | None
-) -> recipes.Recipe:
+) -> recipe_reading.Recipe:
     """Read the only network of some places, for a command that shows no plan."""
     from flowctl.services.networks import python_flows
 

@@ -29,6 +29,7 @@ from flowctl.recipe.load.applications import (
 from flowctl.recipe.load.build import build, in_order
 from flowctl.recipe.load.check import check
 from flowctl.recipe.load.embedding import Networks, check_crossings, expand_networks
+from flowctl.recipe.load.layer_names import join_layer_names
 from flowctl.recipe.load.layers import Layer
 from flowctl.recipe.load.merging import Merger, Removal, check_refinements, without_removed
 from flowctl.recipe.load.read import plain_value
@@ -143,7 +144,7 @@ def read_layer(text: str | bytes, source: str, folder: str) -> Layer:
 
 def source_of(layers: Sequence[Layer]) -> str:
     """Return the name of merged layers, as a command line has it: `shop:app -f production.yaml`."""
-    return " -f ".join(layer.source for layer in layers)
+    return join_layer_names(layer.source for layer in layers)
 
 
 def parse_layers(

@@ -13,7 +13,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.values import Value
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.model.summaries import Activity, LatestFailure
-from flowctl.services.calls import replays
+from flowctl.services.calls import failed_calls
 from flowctl.services.control import Control
 from flowctl.services.networks import versions
 
@@ -55,7 +55,7 @@ def failures(control: Control, subject: Subject) -> list[LatestFailure]:
 
     Failures that were retried are left out.
     """
-    calls = replays.not_replayed(
+    calls = failed_calls.not_retried(
         control, _newest_calls(control, subject, FAILURES, (CallStatus.FAILED,))
     )
     kinds = [(call.socket, call.failure.type if call.failure else "") for call in calls]

@@ -6,7 +6,7 @@ import re
 
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
-from flowctl.services.calls import replays
+from flowctl.services.calls import failed_calls
 from flowctl.services.control import Control
 
 INLINE = r"<(?:code of .+|processor code)>"
@@ -19,8 +19,10 @@ def latest_failure(
 ) -> Call | None:
     """Return the latest failed call of a processor, or of one socket, that was not retried."""
     call_filter = CallFilter(network=network, limit=1)
-    which = replays.Choice(processor=processor, socket=socket, type=exception, filter=call_filter)
-    return next(iter(replays.failures(control, which)), None)
+    which = failed_calls.Choice(
+        processor=processor, socket=socket, type=exception, filter=call_filter
+    )
+    return next(iter(failed_calls.failures(control, which)), None)
 
 
 def files_in(traceback: str) -> list[str]:

@@ -17,7 +17,7 @@ from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import FailureGroup
 from flowctl.planning.causes.explaining import compare
-from flowctl.services.calls import replays, reported_failures
+from flowctl.services.calls import failed_calls, reported_failures
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog
@@ -45,7 +45,7 @@ ErrorKind = tuple[str, SocketName, str]
 def groups(control: Control, network: str = "", within: CallFilter = _ANY) -> list[FailureGroup]:
     """Return the failures of a network, or of all, the newest first; `letters` None is unknown."""
     chosen = scope(control, network)
-    summed = _by_kind(control, replays.Choice(filter=replace(within, network=chosen)))
+    summed = _by_kind(control, failed_calls.Choice(filter=replace(within, network=chosen)))
     letters = _letters(control, chosen)
     shown = [_group(*key, calls, letters) for key, calls in summed.items()]
     shown_sockets = {(group.network, group.socket) for group in shown}
@@ -66,9 +66,11 @@ def message_of(call: Call) -> str:
     return call.failure.message if call.failure else ""
 
 
-def _by_kind(control: Control, which: replays.Choice) -> dict[ErrorKind, list[Call]]:
+def _by_kind(control: Control, which: failed_calls.Choice) -> dict[ErrorKind, list[Call]]:
     by_kind: dict[ErrorKind, list[Call]] = {}
-    chosen = replays.failures(control, replace(which, filter=replace(which.filter, limit=MOST)))
+    chosen = failed_calls.failures(
+        control, replace(which, filter=replace(which.filter, limit=MOST))
+    )
     for call in reported_failures.at_steps(control, chosen):
         by_kind.setdefault(kind_of(call), []).append(call)
     return by_kind
@@ -114,8 +116,8 @@ def of_group(
     Those that ran again are left out, unless `repeated` is set.
     """
     call_filter = replace(within, network=network, limit=ALL)
-    which = replays.Choice(socket=socket, type=kind, filter=call_filter, repeated=repeated)
-    return replays.failures(control, which)
+    which = failed_calls.Choice(socket=socket, type=kind, filter=call_filter, repeated=repeated)
+    return failed_calls.failures(control, which)
 
 
 def of_letter(control: Control, name: str) -> Failure | None:
@@ -135,7 +137,7 @@ def is_explainable(kind: ErrorKind) -> bool:
     return has_socket(socket) and bool(exception)
 
 
-def explain(control: Control, which: replays.Choice) -> tuple[list[Explanation], str]:
+def explain(control: Control, which: failed_calls.Choice) -> tuple[list[Explanation], str]:
     """Explain each kind of error among the newest selected failures, the most frequent first.
 
     The second value names what was left out, if anything.

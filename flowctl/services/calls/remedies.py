@@ -17,7 +17,14 @@ from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.states import CallStatus
 from flowctl.planning import socket_state
 from flowctl.planning.tagged_calls import may_run
-from flowctl.services.calls import earlier_replays, queued, replays, reported_failures, run_states
+from flowctl.services.calls import (
+    earlier_replays,
+    failed_calls,
+    queued,
+    reported_failures,
+    retry_checks,
+    run_states,
+)
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.waits import waits
@@ -34,21 +41,22 @@ def of_failure(control: Control, call: Call, *, has_no_letter: bool = False) -> 
         return f"{_RESTORE}; or end the run: flowctl cancel --run {call.run_id}"
     remedy = f"flowctl errors retry {call.id[:12]} continues its run"
     try:
-        replays.refuse_retry(control, call, has_no_letter=has_no_letter)
+        retry_checks.refuse_retry(control, call, has_no_letter=has_no_letter)
     except Refused as refusal:
         remedy = refusal.remedy
+        ends_run = refusal.remedy_gives_up == "run"
+        must_end_run = ends_run and reported_failures.is_awaited(control, call)
+        if must_end_run or refusal.remedy_gives_up == "call":
+            return remedy
     except (Denied, BrokerUnavailable):
         pass  # the dead letters cannot be read; usually the call has one
-    must_end_run = "cancel --run" in remedy and reported_failures.is_awaited(control, call)
-    if must_end_run or "errors rm" in remedy:
-        return remedy
     return f"{remedy}; flowctl errors rm {call.id[:12]} gives it up"
 
 
 def nothing_retried(
     control: Control, failed: Sequence[Call], notes: Sequence[str], subject: str = ""
 ) -> Refused:
-    """Return the error for a retry of which `replays.retriable` has skipped all calls."""
+    """Return the error for a retry of which `retry_checks.retriable` has skipped all calls."""
     outcome = f"{subject} was not retried" if subject else "nothing was retried"
     replayed = earlier_replays.of_calls(control, failed)
     first = min(failed, key=lambda call: (call.is_caught, call.id in replayed), default=None)
@@ -72,7 +80,9 @@ def of_wait(control: Control, name: str) -> str:
         unstarted = [*state.queues(RunStatus.QUEUED), *state.queues(RunStatus.HELD)]
         if not state.waits:
             return _of_left_step(control, state)
-        return _of_queues(control, unstarted) or replays.interrupted_retry_advice(control, state)
+        return _of_queues(control, unstarted) or failed_calls.interrupted_retry_advice(
+            control, state
+        )
     return _of_first(control, state.awaited) or _of_open_calls(control, state)
 
 
@@ -115,7 +125,7 @@ def _of_open_calls(control: Control, state: RunState) -> str:
             decide = f"decide: flowctl approve {call_id}, or flowctl reject {call_id}"
             return decide if calls.held_for else ""
     failed = control.store.traffic.calls.with_status(state.id, [CallStatus.FAILED])
-    if retriable := replays.retriable(control, replays.not_replayed(control, failed))[0]:
+    if retriable := retry_checks.retriable(control, failed_calls.not_retried(control, failed))[0]:
         return of_failure(control, retriable[0])
     return (
         "wait longer if the value that `flowctl ls joins` lists as missing will still be sent, "

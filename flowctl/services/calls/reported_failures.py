@@ -1,19 +1,19 @@
 """Failures that only report others, and the failed calls that a retry runs in their place.
 
 When a step fails, so do the call of its canvas, the call of `complete` if the canvas is a
-processor, and the canvases around it. A gather or join fails as `incomplete`. To run one of these
-again would repeat what succeeded.
+processor, and the canvases around it. A gather or join fails as `incomplete`. These failures only
+report the failure of another call. A retry of such a report would repeat work that has succeeded.
 
-These are the *reports*. A *breakage* is the stored place at which a canvas failed, with the call
-that caused it (`model/calls/canvas.py`).
+A `Breakage` (`model/calls/canvas.py`) records where a canvas failed, and which call caused that.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
+from typing import NamedTuple
 
-from flowctl.errors import Refused
+from flowctl.errors import GivenUp, Refused
 from flowctl.model.addresses import (
     has_short_name,
     has_socket,
@@ -36,7 +36,21 @@ from flowctl.services import object_names
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 
-ReplayAdvice = Callable[[Call, str, str], str]
+
+class Advice(NamedTuple):
+    """The remedy for a failed call that cannot be retried."""
+
+    text: str
+    gives_up: GivenUp = ""
+
+    def as_refusal(self, message: str) -> Refused:
+        """Return the error with this message and remedy."""
+        refusal = Refused(message, remedy=self.text)
+        refusal.remedy_gives_up = self.gives_up
+        return refusal
+
+
+ReplayAdvice = Callable[[Call, str, str], Advice]
 """`replays.replay_advice`, for one control."""
 
 
@@ -62,46 +76,53 @@ def refuse_reports(
         control, [call for call in calls if call.id not in steps_by_report]
     ):
         step = next(call for call in calls if call.id == detached[0])
-        raise Refused(
-            f"call {step.id} is a step of a composition that continued without it or was removed",
-            remedy=advise(step, step.id, "it as a new run, without the later steps"),
+        advice = advise(step, step.id, "it as a new run, without the later steps")
+        raise advice.as_refusal(
+            f"call {step.id} is a step of a composition that continued without it or was removed"
         )
     for call in calls:
-        if call.id not in steps_by_report:
-            continue
-        steps = steps_by_report[call.id]
-        if _is_incomplete(call):
-            raise Refused(
-                f"call {call.id} of {call.socket} did not run, because a value is missing",
-                remedy=f"retry the failed value instead, which flowctl trace {call.id} shows; "
-                f"if none has failed: {_give_up_first(call)}",
-            )
-        if _is_decided(call):
-            raise Refused(
-                f"call {call.id} of {call.socket} was rejected, and a retry cannot undo a decision",
-                remedy=advise(call, call.run_id, "the run again, and asks again"),
-            )
-        if not steps:
-            refuse_left_steps(control, call)
-            _refuse_final(control, call, advise)
-            raise Refused(
-                f"call {call.id} reports a failed composition that has no failed step to retry",
-                remedy=f"{_give_up_first(call)}; see flowctl trace {call.id}",
-            )
-        if is_edited:
-            raise Refused(
-                f"call {call.id} only reports the failure of {steps[0].socket}, "
-                "so its input cannot be changed",
-                remedy=f"name that call instead: {steps[0].id}",
-            )
+        if call.id in steps_by_report:
+            _refuse_report(control, call, steps_by_report[call.id], advise, is_edited=is_edited)
+
+
+def _refuse_report(
+    control: Control, call: Call, steps: Sequence[Call], advise: ReplayAdvice, *, is_edited: bool
+) -> None:
+    if _is_incomplete(call):
+        advice = Advice(
+            f"retry the failed value instead, which flowctl trace {call.id} shows; "
+            f"if none has failed: {_send_again_remedy(call)}",
+            gives_up="run",
+        )
+        raise advice.as_refusal(
+            f"call {call.id} of {call.socket} did not run, because a value is missing"
+        )
+    if _is_rejected_approval(call):
+        advice = advise(call, call.run_id, "the run again, and asks again")
+        raise advice.as_refusal(
+            f"call {call.id} of {call.socket} was rejected, and a retry cannot undo a decision"
+        )
+    if not steps:
+        refuse_left_steps(control, call)
+        _refuse_final(control, call, advise)
+        advice = Advice(f"{_send_again_remedy(call)}; see flowctl trace {call.id}", gives_up="run")
+        raise advice.as_refusal(
+            f"call {call.id} reports a failed composition that has no failed step to retry"
+        )
+    if is_edited:
+        raise Refused(
+            f"call {call.id} only reports the failure of {steps[0].socket}, "
+            "so its input cannot be changed",
+            remedy=f"name that call instead: {steps[0].id}",
+        )
 
 
 def _refuse_caught(calls: Sequence[Call], advise: ReplayAdvice) -> None:
     for call in calls:
         if call.is_caught:
-            raise Refused(
-                f"the failure of call {call.id} was caught, and its composition has continued",
-                remedy=advise(call, call.run_id, "the run again"),
+            advice = advise(call, call.run_id, "the run again")
+            raise advice.as_refusal(
+                f"the failure of call {call.id} was caught, and its composition has continued"
             )
 
 
@@ -109,10 +130,10 @@ def _refuse_final(control: Control, call: Call, advise: ReplayAdvice) -> None:
     """Refuse a composition that has a final failure, or has failed with one that has."""
     causes = control.store.traffic.calls.find([call.failed_step or call.id])
     for cause in final_failures(control, causes):
-        reason = "its deadline has passed" if _has_type(cause, DEADLINE) else "it has cleaned up"
-        raise Refused(
-            f"call {call.id} of {call.socket} cannot continue, because {reason}",
-            remedy=advise(call, first_to_repeat(call), "it again as a new run"),
+        reason = "its deadline has passed" if _has_reason(cause, DEADLINE) else "it has cleaned up"
+        advice = advise(call, first_to_repeat(call), "it again as a new run")
+        raise advice.as_refusal(
+            f"call {call.id} of {call.socket} cannot continue, because {reason}"
         )
 
 
@@ -134,8 +155,10 @@ def may_be_final(call: Call) -> bool:
     """Return whether a call has a failure that a deadline or a handler may have given it."""
     if call.status is not CallStatus.FAILED or call.fails_with_step:
         return False
-    is_passed_on = _names_another(call) and not _has_type(call, BY_USER.type, REMOVED, PURGED)
-    return is_passed_on or _has_type(call, DEADLINE)
+    is_passed_on = _failed_by_other_call(call) and not _has_reason(
+        call, BY_USER.type, REMOVED, PURGED
+    )
+    return is_passed_on or _has_reason(call, DEADLINE)
 
 
 def final_failures(control: Control, calls: Sequence[Call]) -> list[Call]:
@@ -149,7 +172,7 @@ def final_failures(control: Control, calls: Sequence[Call]) -> list[Call]:
 
 
 def by_final_failure(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
-    """Split reports into the others, and those that a retry refuses for a final failure."""
+    """Return the reports without a final failure (see `final_failures`), and those with one."""
     cause_of = {call.id: call.failed_step or call.id for call in calls}
     causes = control.store.traffic.calls.find(sorted(set(cause_of.values())))
     final = {cause.id for cause in final_failures(control, causes)}
@@ -164,7 +187,7 @@ def refuse_left_steps(control: Control, call: Call) -> None:
         Refused: the call reports such a failure.
     """
     for step in left_steps(control, [call]):
-        if _has_type(step, REMOVED):
+        if _has_reason(step, REMOVED):
             reason = "was removed"
             noun = object_names.words(control, step.network).socket
             remedy = (
@@ -174,9 +197,11 @@ def refuse_left_steps(control: Control, call: Call) -> None:
         else:
             reason = "was purged"
             remedy = "restore its message, if `flowctl queue trash` lists it"
-        raise Refused(
-            f"call {call.id} has stopped at its step {step.socket}, which {reason}",
-            remedy=f"to continue the run, {remedy}; {_give_up_first(call)}",
+        advice = Advice(
+            f"to continue the run, {remedy}; {_send_again_remedy(call)}", gives_up="run"
+        )
+        raise advice.as_refusal(
+            f"call {call.id} has stopped at its step {step.socket}, which {reason}"
         )
 
 
@@ -193,7 +218,7 @@ def refuse_relay(call: Call) -> None:
         )
 
 
-def _give_up_first(call: Call) -> str:
+def _send_again_remedy(call: Call) -> str:
     return (
         "to send it again, which repeats all steps and needs a new key, first end this run: "
         f"flowctl cancel --run {call.run_id}"
@@ -205,20 +230,20 @@ def left_steps(control: Control, calls: Sequence[Call]) -> list[Call]:
     traffic = control.store.traffic
     steps: dict[CallId, Call] = {}
     visited: set[CallId] = set()
-    while reports := [call for call in calls if _has_type(call, REMOVED, PURGED)]:
+    while reports := [call for call in calls if _has_reason(call, REMOVED, PURGED)]:
         canvases = {*_canvases(control, reports).values()} - visited
         visited |= canvases
         breakages = traffic.retries.breakages(canvases=sorted(canvases))
         causes = traffic.calls.ended_calls([breakage.cause for breakage in breakages])
         unrun = [call for call in causes if call.status is CallStatus.CANCELLED and call.is_unrun]
-        steps |= {call.id: call for call in unrun if _has_type(call, REMOVED, PURGED)}
+        steps |= {call.id: call for call in unrun if _has_reason(call, REMOVED, PURGED)}
         calls = [call for call in causes if call.status is CallStatus.FAILED]
     cancelled = traffic.cancels.find_cancelled(list(map(Cancellable.of_record, steps.values())))
     return [call for call in steps.values() if call.id not in cancelled]
 
 
-def _has_type(call: Call, *types: str) -> bool:
-    return call.failure is not None and call.failure.reason in types
+def _has_reason(call: Call, *reasons: str) -> bool:
+    return call.failure is not None and call.failure.reason in reasons
 
 
 def at_steps(control: Control, calls: Sequence[Call]) -> list[Call]:
@@ -267,25 +292,25 @@ def _innermost(report: Call, causes: Mapping[CallId, list[Call]]) -> list[Call]:
 def _direct_causes(control: Control, calls: Sequence[Call]) -> dict[CallId, list[Call]]:
     """Return the failed calls in the canvas of each of these calls that is a report."""
     steps_by_report: dict[CallId, list[Call]] = {
-        call.id: [] for call in calls if _is_incomplete(call) or _is_decided(call)
+        call.id: [] for call in calls if _is_incomplete(call) or _is_rejected_approval(call)
     }
     canvases = _canvases(control, calls)
     if not canvases:
         return steps_by_report
     launched = control.store.traffic.retries.failed_canvases(calls)
-    broken = defaultdict[CallId, list[Breakage]](list)
+    by_canvas = defaultdict[CallId, list[Breakage]](list)
     for breakage in control.store.traffic.retries.breakages(canvases=sorted({*canvases.values()})):
-        broken[breakage.pointer.canvas].append(breakage)
-    causes = _causes(control, [breakage for group in broken.values() for breakage in group])
+        by_canvas[breakage.pointer.canvas].append(breakage)
+    causes = _causes(control, [breakage for group in by_canvas.values() for breakage in group])
     for call in calls:
         if call.id not in canvases:
             continue
-        breakages = broken[canvases[call.id]]
+        breakages = by_canvas[canvases[call.id]]
         steps = [step for breakage in breakages for step in causes.get(breakage.cause, ())]
         # Without a failed canvas, `start` has failed before the launch, unless its failure is that
         # of a step.
         is_start = call.id == canvases[call.id] and has_socket(call.socket)
-        failed_before_launch = is_start and not (call.id in launched or _names_another(call))
+        failed_before_launch = is_start and not (call.id in launched or _failed_by_other_call(call))
         may_restart = [step.id for step in steps] == [call.id]
         if not may_restart and (breakages or not failed_before_launch):
             steps_by_report[call.id] = steps
@@ -367,17 +392,17 @@ def _canvases(control: Control, calls: Sequence[Call]) -> dict[CallId, CallId]:
     """Return the canvas of each call that represents one, or that has received its failure."""
     canvas_ids = {call.id: call.id for call in calls if not has_socket(call.socket)}
     canvas_ids |= control.store.traffic.retries.failed_canvases(calls) if calls else {}
-    ends = [call for call in calls if short_name_of(call.socket) in (START, COMPLETE)]
-    if not ends:
+    starts_and_ends = [call for call in calls if short_name_of(call.socket) in (START, COMPLETE)]
+    if not starts_and_ends:
         return canvas_ids
     processors = control.store.flows.processors()
-    known = {
+    canvas_processors = {
         (processor.network, processor.name) for processor in processors if processor.spec.canvas
     }
-    present = renamed_queues.present_sockets(control, ends)
-    for call in ends:
+    present = renamed_queues.present_sockets(control, starts_and_ends)
+    for call in starts_and_ends:
         network, socket = present[call.id]
-        if (network, processor_of(socket)) not in known:
+        if (network, processor_of(socket)) not in canvas_processors:
             continue
         if has_short_name(socket, START):
             canvas_ids[call.id] = call.id
@@ -386,14 +411,14 @@ def _canvases(control: Control, calls: Sequence[Call]) -> dict[CallId, CallId]:
     return canvas_ids
 
 
-def _names_another(call: Call) -> bool:
+def _failed_by_other_call(call: Call) -> bool:
     return call.failure is not None and call.failure.call_id not in ("", call.id)
 
 
-def _is_decided(call: Call) -> bool:
+def _is_rejected_approval(call: Call) -> bool:
     """Return whether a call is the approval of a composition, and was rejected."""
     return call.is_rejected and call.socket.startswith(socket_prefix(APPROVALS))
 
 
 def _is_incomplete(call: Call) -> bool:
-    return _has_type(call, INCOMPLETE)
+    return _has_reason(call, INCOMPLETE)

@@ -8,7 +8,7 @@ from flowctl.errors import Denied, NotFound
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.planning import rollout_reports
-from flowctl.services.calls import replays
+from flowctl.services.calls import failed_calls, retry_checks
 from flowctl.services.control import Control
 from flowctl.services.records.call_selectors import selecting
 
@@ -26,7 +26,7 @@ def has_calls_to_retry(control: Control, rollout: Rollout) -> bool:
     if rollout.state is RolloutState.WITHDRAWN:
         with suppress(Denied, NotFound):
             newest = CallFilter(network=rollout.network, limit=_EXAMINED)
-            which = replays.Choice(filter=selecting(control, newest, ran_by=rollout.name))
-            failed = replays.failures(control, which)
-            return bool(replays.retriable(control, failed, needs_input=False)[0])
+            which = failed_calls.Choice(filter=selecting(control, newest, ran_by=rollout.name))
+            failed = failed_calls.failures(control, which)
+            return bool(retry_checks.retriable(control, failed, needs_input=False)[0])
     return False

@@ -11,11 +11,16 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
-from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import REMOVED
 from flowctl.model.calls.pointers import read_pointer
-from flowctl.services.calls import handled_failures, replays, reported_failures
+from flowctl.services.calls import (
+    failed_calls,
+    handled_failures,
+    repeat_events,
+    reported_failures,
+    retry_checks,
+)
 from flowctl.services.control import Control
 
 _MOST = 1000
@@ -31,7 +36,7 @@ def find(control: Control, network: str = "") -> list[Call]:
     networks = {present.name for present in control.store.flows.networks()}
     by_id = {call.id: call for call in traffic.calls.ended_calls(ids) if call.network in networks}
     calls = [by_id[id_] for id_ in ids if id_ in by_id and not _is_tolerated(by_id[id_])]
-    calls, _ = replays.by_cancelled_run(control, replays.not_replayed(control, calls))
+    calls, _ = retry_checks.by_cancelled_run(control, failed_calls.not_retried(control, calls))
     steps = reported_failures.failed_steps(control, calls)
     own = [call for call in calls if all(step.id == call.id for step in steps.get(call.id, ()))]
     return _without_handled(control, _without_replayed(control, own))
@@ -41,8 +46,7 @@ def _without_replayed(control: Control, calls: Sequence[Call]) -> list[Call]:
     """Return the calls without those final failures that were replayed, alone or with their run."""
     final = reported_failures.final_failures(control, calls)
     ids = sorted({id_ for call in final for id_ in (call.id, call.run_id)})
-    notes = control.store.traffic.calls.replay_notes(ids)
-    replayed = {id_ for id_, note in notes if note.startswith(AS_NEW_CALL)}
+    replayed = repeat_events.read(control, ids).as_new_call
     ended = {call.id for call in final if replayed & {call.id, call.run_id}}
     return [call for call in calls if call.id not in ended]
 

@@ -22,9 +22,10 @@ from flowctl.recipe.load.tasks import text_of
 from flowctl.recipe.syntax.scalars import is_identifier
 from flowctl.services.control import Control
 from flowctl.services.editing.draft_store import DraftStore
-from flowctl.services.networks import applying, network_edits, recipes
+from flowctl.services.networks import applying, network_edits, recipe_reading, recipes
 from flowctl.services.networks.network_edits import Edit
-from flowctl.services.networks.recipes import Plan, Recipe
+from flowctl.services.networks.recipe_reading import Recipe
+from flowctl.services.networks.recipes import Plan
 
 
 def edit(draft: Draft, words: str, change: Edit) -> Draft:
@@ -140,7 +141,7 @@ def code_of(source: Source) -> str:
     Raises:
         InvalidInput: it is not on this host, or not Python.
     """
-    if module_text := text_of(source, recipes.source_text):
+    if module_text := text_of(source, recipe_reading.source_text):
         return module_text[0]
     raise InvalidInput(
         f"the code of a {source.kind} source cannot be read here",

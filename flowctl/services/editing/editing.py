@@ -17,7 +17,14 @@ from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
 from flowctl.services.editing.editor import save_rejected
-from flowctl.services.networks import applying, network_edits, plugs, recipes, sockets
+from flowctl.services.networks import (
+    applying,
+    network_edits,
+    plugs,
+    recipe_reading,
+    recipes,
+    sockets,
+)
 from flowctl.services.networks.recipes import Plan
 
 _MARK = "#: "
@@ -124,7 +131,7 @@ def _explains(comment: Comment, processor: str) -> bool:
 
 def _is_valid(spec: NetworkSpec) -> bool:
     try:
-        recipes.from_spec(spec)
+        recipe_reading.from_spec(spec)
     except RecipeError:
         return False
     return True
@@ -138,7 +145,7 @@ def plan_edit(control: Control, changed: TextDraft) -> Plan:
         Conflict: another user changed the object in the meantime.
         Refused: nothing would change.
     """
-    spec = recipes.parse_recipe(changed.text, changed.name, Path.cwd()).spec
+    spec = recipe_reading.parse_recipe(changed.text, changed.name, Path.cwd()).spec
     if spec.name != changed.network:
         raise RecipeError(
             (
@@ -153,7 +160,7 @@ def plan_edit(control: Control, changed: TextDraft) -> Plan:
     if changed.processor:
         planned = _with_processor(control, changed, spec)
     else:
-        planned = recipes.plan(control, recipes.Recipe(spec=spec, source=""))
+        planned = recipes.plan(control, recipe_reading.Recipe(spec=spec, source=""))
     # After the plan was made: `apply` refuses it if the network changes later.
     if _live(control, changed.network, changed.processor) != changed.live:
         raise Conflict(
@@ -202,6 +209,6 @@ def apply(control: Control, planned: Plan) -> str:
     try:
         return applying.apply(control, planned, "edit").summary
     except Conflict as error:
-        place = save_rejected(recipes.text(planned.recipe), ".yaml")
+        place = save_rejected(recipe_reading.text(planned.recipe), ".yaml")
         error.remedy = f"edit again; the edited network is in {place}"
         raise

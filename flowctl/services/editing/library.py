@@ -32,7 +32,7 @@ from flowctl.model.networks.naming import nearest, plug_name
 from flowctl.services import change_log
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.networks import network_edits, recipes
+from flowctl.services.networks import network_edits, recipe_reading
 from flowctl.services.networks.network_edits import Edit
 from flowctl.services.networks.recipes import Plan
 
@@ -97,7 +97,7 @@ def builtin() -> tuple[LibraryEntry, ...]:
     entries = []
     for file in _FOLDER.glob("*.yaml"):
         name, _, version = file.stem.partition("@")
-        spec = recipes.parse_recipe(file.read_text(), str(file), _FOLDER).spec
+        spec = recipe_reading.parse_recipe(file.read_text(), str(file), _FOLDER).spec
         text = " ".join(processor.description for processor in spec.processors)
         entry = LibraryEntry(name=name, version=int(version), description=text, recipe=spec)
         entries.append(entry)
@@ -144,7 +144,7 @@ def save(
         ),
         plugs=tuple(plug for plug in spec.plugs if _ends(plug) <= names),
     )
-    valid = recipes.from_spec(recipe, f"library entry {name}").spec
+    valid = recipe_reading.from_spec(recipe, f"library entry {name}").spec
     description = description or " ".join(filter(None, (p.description for p in valid.processors)))
     entry = LibraryEntry(
         name=name,

@@ -54,7 +54,8 @@ from flowctl.services.control import Control
 from flowctl.services.local import local, recorded_samples, run_recipe
 from flowctl.services.local.trials import TIME_LIMIT
 from flowctl.services.networks import embedded_recipes
-from flowctl.services.networks.recipes import Plan, Recipe
+from flowctl.services.networks.recipe_reading import Recipe
+from flowctl.services.networks.recipes import Plan
 from flowctl.services.sources.project_code import stored_blobs
 
 _NO_CODE = Source(kind=SourceKind.CODE, module="unused")

@@ -35,7 +35,7 @@ from flowctl.services.local.fresh_recipes import Refinement as Refinement
 from flowctl.services.logs import logs
 from flowctl.services.networks import applying, embedded_recipes, recipes
 from flowctl.services.networks.python_flows import project_around
-from flowctl.services.networks.recipes import Recipe
+from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.sources.project_files import file_statuses
 
 _PAUSE, _LONGEST_PAUSE = 0.1, 0.5

@@ -20,7 +20,7 @@ from flowctl.base.system.processes import kill_tree
 from flowctl.errors import FlowError, InvalidInput, RecipeError
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.networks import python_flows
-from flowctl.services.networks.recipes import Recipe
+from flowctl.services.networks.recipe_reading import Recipe
 
 _PAUSE = 0.5
 """Seconds between two looks at whether a slow import is still needed."""

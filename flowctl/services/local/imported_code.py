@@ -12,7 +12,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
-from flowctl.services.networks.recipes import Recipe
+from flowctl.services.networks.recipe_reading import Recipe
 
 
 def is_imported(source: Source) -> bool:

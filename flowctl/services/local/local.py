@@ -34,12 +34,12 @@ from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.local_run import Ending, LocalRunRequest, SocketInputs, read, write
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.planning.schedule import due_text
-from flowctl.services.calls import replays
+from flowctl.services.calls import repeating
 from flowctl.services.calls.calls import sendable
 from flowctl.services.control import Control
 from flowctl.services.local import run_recipe
 from flowctl.services.local.run_recipe import RunResults
-from flowctl.services.networks import recipes, sockets
+from flowctl.services.networks import recipe_reading, sockets
 from flowctl.services.queues import backlog
 
 _STDERR = 2
@@ -68,7 +68,7 @@ class Capture:
 
 def execute(
     control: Control,
-    recipe: recipes.Recipe,
+    recipe: recipe_reading.Recipe,
     given: Sequence[SocketInputs],
     *,
     timeout: float = 0.0,
@@ -119,7 +119,7 @@ def _begin(
     outgoing = []
     for feed in feeds:
         socket = sockets.find(control, address_of(spec.name, feed.socket))
-        around = replays.collectors_around(control, socket) if is_trial else []
+        around = repeating.collectors_around(control, socket) if is_trial else []
         schedule = socket.spec.schedule
         due = due_text(schedule, control.clock.now()) if schedule else ""
         options = SendOptions(run_id=run_id, due=due)

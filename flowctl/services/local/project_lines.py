@@ -12,7 +12,7 @@ from msgspec import structs
 from flowctl.model.networks.flow import Socket, Source
 from flowctl.recipe.load.tasks import module_files
 from flowctl.services.calls import failing_lines
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading
 from flowctl.services.networks.recipe_files import FileChange
 
 
@@ -63,5 +63,5 @@ def _definition(code: str, function: str) -> int:
 
 
 def _read(path: Path) -> FileChange | None:
-    text = recipes.source_text(str(path))
+    text = recipe_reading.source_text(str(path))
     return None if text is None else FileChange(path, text, text)

@@ -20,7 +20,7 @@ from flowctl.errors import InvalidInput, NotText
 from flowctl.model.networks.snapshots import MAX_FILES
 from flowctl.services.daemons import distribution
 from flowctl.services.networks.python_flows import project_around
-from flowctl.services.networks.recipes import source_text
+from flowctl.services.networks.recipe_reading import source_text
 from flowctl.services.sources.project_files import file_statuses
 
 _APP = re.compile(r"^(\w+)\s*(?::[^=\n]+)?=\s*(?:flowctl\.)?App\(", re.MULTILINE)

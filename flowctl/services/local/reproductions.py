@@ -23,9 +23,10 @@ from flowctl.model.calls.causes import Explanation
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.values import JSON, Value
 from flowctl.portable.formats.references import full_size
-from flowctl.services.calls import replays
+from flowctl.recipe.load.layer_names import split_layer_names
+from flowctl.services.calls import repeating
 from flowctl.services.control import Control
-from flowctl.services.networks import recipes, renamed_queues
+from flowctl.services.networks import renamed_queues
 from flowctl.services.values.payloads import self_contained
 
 MOST_BYTES = 4 << 20
@@ -92,13 +93,13 @@ def write_test(
     call = control.store.traffic.calls.get(explanation.example)
     network, socket = renamed_queues.present_sockets(control, [call])[call.id]
     control.store.flows.socket(socket, network)
-    given = replays.read_input(control, call)
+    given = repeating.read_input(control, call)
     if full_size(given.body) > MOST_BYTES:
         raise Refused(
             f"the input of {call.id} is over the limit of {MOST_BYTES >> 20} MiB for a test",
             remedy=f"flowctl try RECIPE --from {call.id} runs it",
         )
-    places = recipes.places_in(recipe or control.store.flows.network(network).recipe)
+    places = split_layer_names(recipe or control.store.flows.network(network).recipe)
     loaded = [_recipe(merged, network, file) for merged in places]
     address = address_of(original_of(network), socket)  # the test loads no copy
     _create(file, source(explanation, address, self_contained(control, given), *loaded))

@@ -46,7 +46,7 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.daemons import local_daemons
 from flowctl.services.daemons.host_limits import usable_cores
 from flowctl.services.local import started_runs
-from flowctl.services.networks import recipes, sockets
+from flowctl.services.networks import recipe_reading, recipes, sockets
 from flowctl.services.queues import backlog, queues, stored_calls
 from flowctl.services.sources.planned_code import Origin
 
@@ -246,7 +246,7 @@ def _has_schedules(spec: NetworkSpec) -> bool:
     return any(socket.schedule for processor in spec.processors for socket in processor.sockets)
 
 
-def apply(control: Control, recipe: recipes.Recipe) -> None:
+def apply(control: Control, recipe: recipe_reading.Recipe) -> None:
     """Apply a recipe to a private instance, which shows no warnings of plans; see `prepare`."""
     # An edit would start the schedules of a copy.
     origin = Origin.RECIPE if control.environment else Origin.EDIT
@@ -255,7 +255,7 @@ def apply(control: Control, recipe: recipes.Recipe) -> None:
     )
 
 
-def prepare(control: Control, recipe: recipes.Recipe) -> recipes.Recipe:
+def prepare(control: Control, recipe: recipe_reading.Recipe) -> recipe_reading.Recipe:
     """Return a recipe for a private instance: without its plugs to other networks.
 
     Missing secrets are taken from environment variables.
@@ -269,7 +269,7 @@ def prepare(control: Control, recipe: recipes.Recipe) -> recipes.Recipe:
         from flowctl.services.access import secret_values  # loads `cryptography`
 
         # A secret belongs to a network, and must be there before the first executor starts.
-        bare = recipes.Recipe(spec=NetworkSpec(name=recipe.spec.name), source=recipe.source)
+        bare = recipe_reading.Recipe(spec=NetworkSpec(name=recipe.spec.name), source=recipe.source)
         if not any(known.name == bare.spec.name for known in control.store.flows.networks()):
             recipes.apply(control, recipes.plan(control, bare, warns=False))
         secret_values.provide(control, recipe.spec, os.environ)
@@ -278,7 +278,7 @@ def prepare(control: Control, recipe: recipes.Recipe) -> recipes.Recipe:
 
 def execute(
     control: Control,
-    recipe: recipes.Recipe,
+    recipe: recipe_reading.Recipe,
     given: Sequence[SocketInputs],
     *,
     timeout: float = 0.0,

@@ -26,11 +26,11 @@ from flowctl.model.local_run import SocketInputs, Trial
 from flowctl.model.networks.flow import NetworkSpec, Track
 from flowctl.model.networks.snapshots import Blobs
 from flowctl.model.summaries import CallRecords
-from flowctl.services.calls import calls, queued, replays, reported_failures
+from flowctl.services.calls import calls, queued, repeating, reported_failures
 from flowctl.services.control import Control
 from flowctl.services.local import local, run_recipe, started_runs
 from flowctl.services.local.local import Capture
-from flowctl.services.networks.recipes import Recipe
+from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.networks.typed_inputs import with_arguments
 from flowctl.services.queues import queues
 from flowctl.services.records import events
@@ -130,9 +130,9 @@ def input_of(control: Control, name: str) -> SocketInputs:
     """
     located = queued.find(control, name)
     reported_failures.refuse_relay(located.call)
-    given = located.given or replays.read_input(control, located.call)
+    given = located.given or repeating.read_input(control, located.call)
     if given.content_type == HIDDEN:
-        raise replays.hidden_input(located.call)
+        raise repeating.hidden_input(located.call)
     return SocketInputs(
         socket=located.call.socket, payloads=(whole(control, _payload(located.call, given)),)
     )

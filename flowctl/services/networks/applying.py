@@ -32,13 +32,16 @@ from flowctl.services.networks import (
     edited_files,
     environment_plans,
     outdated_copies,
+    recipe_reading,
     recipes,
     release_order,
     renamed_queues,
     rollouts,
+    saved_plans,
     webhook_addresses,
 )
-from flowctl.services.networks.recipes import Plan, Recipe
+from flowctl.services.networks.recipe_reading import Recipe
+from flowctl.services.networks.recipes import Plan
 from flowctl.services.sources.env_files import SHELL
 from flowctl.services.sources.planned_code import Origin
 
@@ -79,8 +82,8 @@ def plan(control: Control, read_recipes: Sequence[Recipe]) -> list[Plan]:
 
 
 def reload(control: Control, content: bytes, source: str) -> list[Plan]:
-    """Return the plans that the file `source` contains; see `recipes.reload`."""
-    return _review(control, recipes.reload(control, content, source))
+    """Return the plans that the file `source` contains; see `saved_plans.reload`."""
+    return _review(control, saved_plans.reload(control, content, source))
 
 
 def _review(control: Control, plans: Sequence[Plan]) -> list[Plan]:
@@ -93,7 +96,7 @@ def with_warnings(control: Control, plans: Sequence[Plan]) -> list[Plan]:
     The last plan also gets the warnings about all of them together.
     """
     specs = [planned.recipe.spec for planned in plans]
-    warnings = [recipes.warnings(spec) for spec in specs]
+    warnings = [recipe_reading.warnings(spec) for spec in specs]
     if warnings:
         warnings[-1] += connections.warnings(control, specs)
     return [

@@ -21,7 +21,8 @@ from flowctl.base.config.paths import find_paths
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.commit import SHORT_ID, Checkout
 from flowctl.model.networks.flow import NetworkSpec, SourceKind
-from flowctl.services.networks.recipes import Recipe, places_in
+from flowctl.recipe.load.layer_names import split_layer_names
+from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.sources.git_code import git_environment
 
 _ANCESTORS = 100
@@ -68,7 +69,7 @@ def _code_folders(spec: NetworkSpec) -> Iterator[Path]:
 
 def _recipe_files(recipe: Recipe) -> Iterator[Path]:
     """Yield the files among the parts of a source such as `shop:app -f production.yaml`."""
-    names = places_in(recipe.source)
+    names = split_layer_names(recipe.source)
     return (Path(name).resolve() for name in names if os.path.isfile(name))  # noqa: PTH113
 
 

@@ -23,10 +23,11 @@ from flowctl.recipe.load.embedding import (
     expand_networks,
     with_copies,
 )
+from flowctl.recipe.load.layer_names import split_layer_names
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.services.control import Control
-from flowctl.services.networks import recipes
-from flowctl.services.networks.recipes import Recipe
+from flowctl.services.networks import recipe_reading
+from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.sources.project_code import stored_blobs
 
 Opening = Callable[[], AbstractContextManager[Control]]
@@ -116,9 +117,9 @@ def _with_code(recipe: Recipe, opening: Opening) -> Recipe:
 
 def _network_finder(source: str, opening: Opening) -> Networks:
     def find(name: str) -> NetworkSpec | None:
-        file = Path(recipes.places_in(source)[0]).parent / f"{name}.yaml"
+        file = Path(split_layer_names(source)[0]).parent / f"{name}.yaml"
         if source and file.is_file():
-            spec = recipes.read(str(file), warns=False)[0].spec
+            spec = recipe_reading.read(str(file), warns=False)[0].spec
             if spec.name == name:
                 return spec
         with opening() as control:

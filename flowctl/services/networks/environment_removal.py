@@ -55,7 +55,7 @@ def remove(control: Control, copies: Sequence[str], *, purge: bool) -> Iterator[
         Conflict: another command brought a copy back meanwhile.
         TimedOut: calls of the copies still run.
     """
-    control = control.with_comment(unfinished_removals.COMMENT)
+    control = unfinished_removals.with_mark(control)
     present = [
         network.name for network in networks.list_networks(control) if network.name in copies
     ]

@@ -23,7 +23,7 @@ from flowctl.model.networks.flow import (
 from flowctl.model.networks.naming import nearest, plug_name
 from flowctl.model.networks.nodes import CANVASES
 from flowctl.services.control import Control
-from flowctl.services.networks import affected, recipes
+from flowctl.services.networks import affected, recipe_reading, recipes
 from flowctl.services.networks.networks import waiting_text
 from flowctl.services.queues import needed_steps
 from flowctl.services.sources.planned_code import Origin
@@ -55,7 +55,9 @@ def edit(
     present = since[0] or NetworkSpec(name=network)
     target = validate(present, change(present))
     # Compared with the network that was edited, so that the plan does not revert changes of others.
-    planned = recipes.plan(control, recipes.Recipe(spec=target, source=""), since, origin=origin)
+    planned = recipes.plan(
+        control, recipe_reading.Recipe(spec=target, source=""), since, origin=origin
+    )
     return replace(planned, warnings=(*planned.warnings, *_new_warnings(present, target)))
 
 
@@ -78,7 +80,7 @@ def validate(present: NetworkSpec, target: NetworkSpec) -> NetworkSpec:
 
     source = f"network {target.name}"
     try:
-        return validate_edit(present, target, source=source, read=recipes.source_text)
+        return validate_edit(present, target, source=source, read=recipe_reading.source_text)
     except RecipeError as error:
         problems = error.problems
     # Code files may have changed since they were applied, which must not prevent other edits.
@@ -98,7 +100,7 @@ def _problems(spec: NetworkSpec) -> tuple[Problem, ...]:
     from flowctl.recipe.load.validate import validate
 
     try:
-        validate(spec, source="", read=recipes.source_text)
+        validate(spec, source="", read=recipe_reading.source_text)
     except RecipeError as error:
         return error.problems
     return ()

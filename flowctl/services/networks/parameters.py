@@ -28,7 +28,7 @@ def expected(control: Control, socket: Socket) -> Sequence[Argument]:
         return socket.task.arguments
     from flowctl.recipe.load.arguments import function_of  # their imports take time
     from flowctl.recipe.syntax.functions import OFFERED
-    from flowctl.services.networks.recipes import source_text
+    from flowctl.services.networks.recipe_reading import source_text
 
     with suppress(FlowError):  # a sender may reach only the broker, or lack the right
         processor = control.store.flows.processor(socket.processor, socket.network)

@@ -37,8 +37,8 @@ from flowctl.recipe.load.variables import Outside
 from flowctl.recipe.syntax.document import child
 from flowctl.services.control import Control
 from flowctl.services.daemons.host_limits import usable_cores
-from flowctl.services.networks import recipes
-from flowctl.services.networks.recipes import FindApplied, Recipe
+from flowctl.services.networks import recipe_reading, recipes
+from flowctl.services.networks.recipe_reading import FindApplied, Recipe
 from flowctl.services.sources.workspaces import upload_workspace
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ _PROJECT_MARKS = ("pyproject.toml", "requirements.txt", ".git")
 _APPLICATION = re.compile(r"--(celery|django) (.*)", re.DOTALL)
 
 Place = str | PathLike[str] | NetworkSpec | App | type
-"""`module:app`, `--celery APP`, what `recipes.read` takes, or an object that declares a network."""
+"""`module:app`, `--celery APP`, a recipe file or folder, or an object that declares a network."""
 
 
 @dataclass(frozen=True)
@@ -101,7 +101,7 @@ def read(
     given = [places] if isinstance(places, str) or not isinstance(places, Sequence) else places
     if not given:
         raise InvalidInput("no app or recipe given")
-    outside = recipes.outside_with(variables)
+    outside = recipe_reading.outside_with(variables)
     if isinstance(given[0], str) and (named := _APPLICATION.fullmatch(given[0])):
         files = [layer for place in given[1:] for layer in _layers(place, stdin)]
         discovery = _discovery(control, applied, is_private=is_private, warns=warns)
@@ -121,7 +121,7 @@ def _layers(place: Place, stdin: bytes) -> list[Layer]:
     if isinstance(place, NetworkSpec):
         from flowctl.recipe.load.dump import recipe_values
 
-        return [recipes.layer_of(recipe_values(place), "program")]
+        return [recipe_reading.layer_of(recipe_values(place), "program")]
     if isinstance(place, App | type):
         return [_declared_layer(place)]
     place = str(place)
@@ -131,7 +131,7 @@ def _layers(place: Place, stdin: bytes) -> list[Layer]:
         raise InvalidInput(f"{place} is a Python module", remedy=remedy)
     if re.fullmatch(r"[\w./]+:\w+", place) and not Path(place).exists():
         return [_imported_layer(place)]
-    return recipes.read_layers(place, stdin)
+    return recipe_reading.read_layers(place, stdin)
 
 
 def _complete(
@@ -140,9 +140,9 @@ def _complete(
     """Return the recipe of the layers of one network, with what the code of its `App` tells."""
     declared = next((layer for layer in layers if isinstance(layer, _AppLayer)), None)
     if not (declared and (app := declared.app)):
-        return recipes.complete(layers, outside, applied=applied, warns=warns)
+        return recipe_reading.complete(layers, outside, applied=applied, warns=warns)
     try:
-        loaded = recipes.complete(layers, outside, applied=applied, warns=warns)
+        loaded = recipe_reading.complete(layers, outside, applied=applied, warns=warns)
     except RecipeError as error:
         # Files that have plugs change the numbers of plugs.
         is_renumbered = sum(child(layer.document, "plugs") is not None for layer in layers) > 1
@@ -192,8 +192,8 @@ def _application(
     }
     values = {"network": framework, "source": source}
     upload_workspace(values, project)
-    base = recipes.layer_of(_with_both(values), f"--{framework} {target}", project)
-    discovered = recipes.from_layers([base, *files], outside, discovery.find)
+    base = recipe_reading.layer_of(_with_both(values), f"--{framework} {target}", project)
+    discovered = recipe_reading.from_layers([base, *files], outside, discovery.find)
     network = original_of(discovery.network.name)
     for file in files:
         if (name := file.name(outside)) not in ("", network, discovery.network.name):
@@ -202,7 +202,7 @@ def _application(
                 remedy="remove `network` from the file",
             )
     named = replace(discovered, spec=replace(discovered.spec, name=discovery.network.name))
-    return recipes.with_findings(named, discovery)
+    return recipe_reading.with_findings(named, discovery)
 
 
 def load(place: str, *, warns: bool = True) -> Recipe:
@@ -215,7 +215,7 @@ def load(place: str, *, warns: bool = True) -> Recipe:
             decorators.
         RecipeError: its declarations are invalid.
     """
-    return _complete([_imported_layer(place)], recipes.outside_with({}), None, warns=warns)
+    return _complete([_imported_layer(place)], recipe_reading.outside_with({}), None, warns=warns)
 
 
 def _imported_layer(place: str) -> Layer:
@@ -250,7 +250,7 @@ def recipe(declared: App | type, *, warns: bool = True) -> Recipe:
 def _declared_layer(declared: App | type) -> Layer:
     if not isinstance(declared, App):
         source = f"{declared.__module__}:{declared.__qualname__}"
-        return recipes.layer_of(recipe_of(declared), source)
+        return recipe_reading.layer_of(recipe_of(declared), source)
     _prepare_import(declared)
     for name in declared.include:
         _import_module(name)
@@ -258,7 +258,7 @@ def _declared_layer(declared: App | type) -> Layer:
     values = recipe_of_app(declared, str(project))
     for processor in values["processors"].values():
         upload_workspace(processor, project)
-    layer = recipes.layer_of(values, place_of_app(declared), project)
+    layer = recipe_reading.layer_of(values, place_of_app(declared), project)
     return _AppLayer(**vars(layer), app=declared, plugs=len(values["plugs"]))
 
 

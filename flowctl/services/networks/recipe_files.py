@@ -18,8 +18,9 @@ from flowctl.portable.formats import charsets
 from flowctl.recipe.editing import draft as drafted
 from flowctl.recipe.editing.draft import Draft
 from flowctl.recipe.editing.rewrite import rewrite_recipe
+from flowctl.recipe.load.layer_names import split_layer_names
 from flowctl.services.daemons.host_limits import usable_cores
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading
 
 DIFFS = (".diff", ".patch")
 """The endings of files that get a diff instead of a recipe."""
@@ -67,7 +68,7 @@ def source_file(network: Network) -> str:
 
     Of merged files, that is the first.
     """
-    first = recipes.places_in(network.recipe)[0]
+    first = split_layer_names(network.recipe)[0]
     return first if first.endswith(_RECIPES) else ""
 
 
@@ -84,7 +85,7 @@ def plan_change(draft: Draft, place: str) -> FileChange:
     file = expand(place)
     text = _text_of(file)
     folder = file.absolute().parent
-    present = recipes.parse_recipe(text, str(file), folder).spec
+    present = recipe_reading.parse_recipe(text, str(file), folder).spec
     if present.name != draft.network:
         raise Refused(
             f"{file} is the recipe of network {present.name}, not {draft.network}",

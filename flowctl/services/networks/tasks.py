@@ -12,7 +12,8 @@ from flowctl.recipe.syntax.functions import Function, SyntaxProblem, functions
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
-from flowctl.services.networks.recipes import module_text, source_text
+from flowctl.services.networks.recipe_reading import source_text
+from flowctl.services.networks.recipes import module_text
 
 
 def list_functions(control: Control, place: str) -> list[Function]:

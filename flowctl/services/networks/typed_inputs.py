@@ -12,7 +12,7 @@ from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.values import JSON
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.load.arguments import function_of, join_arguments
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading
 
 
 def needed_arguments(spec: NetworkSpec, socket: str) -> tuple[str, ...]:
@@ -21,7 +21,7 @@ def needed_arguments(spec: NetworkSpec, socket: str) -> tuple[str, ...]:
         for socket_spec in processor.sockets:
             if socket_name(processor.name, socket_spec.name) == socket:
                 return join_arguments(
-                    socket_spec, function_of(processor, socket_spec, recipes.source_text)
+                    socket_spec, function_of(processor, socket_spec, recipe_reading.source_text)
                 )
     return ()
 

@@ -1,9 +1,9 @@
 """Undo and redo changes: only the objects that they changed, and never later changes.
 
-An entry of the change log (`model/cluster/journal.py`) has either the *differences* of objects
-before and after, or a *shift*: messages that were moved between queues, or into the trash. The
-entries of one command share a *batch*. An undo is itself an entry, and the two name each other in
-`undoes` and `undone_by`. `again` means redo throughout.
+An entry of the change log (`model/cluster/journal.py`) has either the differences of objects before
+and after, or a `Shift` of messages between queues or into the trash. The entries of one command are
+undone together. An undo is itself an entry; the two entries name each other in `undoes` and
+`undone_by`.
 """
 
 from __future__ import annotations
@@ -86,7 +86,7 @@ def undo(
         return take_back(control, [change_log.find(control, number)], force=force, report=report)
     latest = due(control)
     if latest.over:
-        commands = "; ".join(f"flowctl undo {entry.id}" for entry in _in_order(latest.entries))
+        commands = "; ".join(f"flowctl undo {entry.id}" for entry in _in_undo_order(latest.entries))
         raise Refused(
             f"your latest change, {latest.over.id} ({latest.over.action}), cannot be undone",
             remedy=f"{commands} undoes the one before: {latest.what}",
@@ -99,14 +99,14 @@ def take_back(
 ) -> list[Entry]:
     """Undo these changes; raises as `undo` does."""
     control.refuse_readonly()
-    ordered = _in_order(chosen)
+    ordered = _in_undo_order(chosen)
     for entry in ordered:
         _refuse_undo(entry)
-        _reverse(control, entry, again=False, force=force, report=report)
+        _reverse(control, entry, is_redo=False, force=force, report=report)
     return ordered
 
 
-def _in_order(entries: Sequence[Entry]) -> list[Entry]:
+def _in_undo_order(entries: Sequence[Entry]) -> list[Entry]:
     """Return changes in the order of their undo.
 
     Moves of messages are last, as their queues may have to return first.
@@ -136,7 +136,7 @@ def repeat(
     for entry in sorted(chosen, key=lambda entry: entry.id):
         if not entry.undone_by:
             raise Refused(f"change {entry.id} was not undone", remedy="flowctl history")
-        _reverse(control, entry, again=True, force=force, report=report)
+        _reverse(control, entry, is_redo=True, force=force, report=report)
     return list(chosen)
 
 
@@ -161,7 +161,7 @@ def due(control: Control) -> Due:
         if entry.undoes or entry.undone_by or entry.action in (FOLLOW, SAME_FILES):
             continue
         _refuse_other_environment(control, entry, "undo")
-        if undoable := [other for other in _batch(control, entry) if other.can_be_undone]:
+        if undoable := [other for other in _of_same_command(control, entry) if other.can_be_undone]:
             return Due(entries=undoable, made=entry, over=over)
         over = over or entry
     raise NotFound("change", "", message="there is nothing to undo", remedy="flowctl history")
@@ -184,7 +184,7 @@ def due_again(control: Control) -> Due:
     if newest is None:
         raise NotFound("change", "", message="there is nothing to redo", remedy="flowctl history")
     _refuse_other_environment(control, newest, "redo")
-    numbers = {entry.id for entry in _batch(control, newest)}
+    numbers = {entry.id for entry in _of_same_command(control, newest)}
     return Due(entries=[entry for entry in undone if entry.undone_by in numbers], made=newest)
 
 
@@ -194,11 +194,15 @@ def _own_changes(control: Control) -> Iterator[Entry]:
     The pipelines of all environments often share one user.
     """
     changes = chain.from_iterable(change_log.pages(control, who=control.who))
-    own = (entry for entry in changes if not _is_foreign(control, entry) or _names_copy(entry))
+    own = (
+        entry
+        for entry in changes
+        if not _is_of_unselected_copy(control, entry) or change_log.names_its_target(entry)
+    )
     return islice(own, _RECENT)
 
 
-def _is_foreign(control: Control, entry: Entry) -> bool:
+def _is_of_unselected_copy(control: Control, entry: Entry) -> bool:
     """Return whether a change is that of a copy, while neither it nor an environment is selected.
 
     A cockpit also undoes its changes of the copies that it shows.
@@ -208,15 +212,9 @@ def _is_foreign(control: Control, entry: Entry) -> bool:
     return bool(environment_of(entry.network)) and not (is_selected or is_of_cockpit)
 
 
-def _names_copy(entry: Entry) -> bool:
-    """Return whether a command reached a copy by its full name, or by the ID of a change."""
-    is_by_id = entry.undoes and f"{entry.action} {entry.undoes}" in entry.command
-    return bool(is_by_id) or entry.network in entry.command
-
-
 def _refuse_other_environment(control: Control, entry: Entry, verb: str) -> None:
     """Refuse to pass over a change that the user may mean, for an older one of production."""
-    if _is_foreign(control, entry):
+    if _is_of_unselected_copy(control, entry):
         environment = environment_of(entry.network)
         raise Refused(
             f"your latest change, {entry.id} ({entry.action}), is in environment {environment}",
@@ -225,7 +223,7 @@ def _refuse_other_environment(control: Control, entry: Entry, verb: str) -> None
         )
 
 
-def _batch(control: Control, entry: Entry) -> list[Entry]:
+def _of_same_command(control: Control, entry: Entry) -> list[Entry]:
     """Return the changes that were made by the same command as this one."""
     return control.store.journal.entries(batch=entry.batch, limit=_RECENT)
 
@@ -245,22 +243,22 @@ def _refuse_undo(entry: Entry) -> None:
         raise Refused(f"change {entry.id} ({entry.action}) cannot be undone")
 
 
-def _reverse(control: Control, entry: Entry, *, again: bool, force: bool, report: Report) -> None:
-    """Undo a change of any kind, or with `again` redo it."""
+def _reverse(control: Control, entry: Entry, *, is_redo: bool, force: bool, report: Report) -> None:
+    """Undo a change of any kind, or with `is_redo` redo it."""
     right = Right.OPERATE if all(map(_is_operated, entry.differences)) else Right.DEVELOP
     control.may_write(right, entry.network)
     if entry.shift is not None:
-        _shift(control, entry, entry.shift, again=again)
+        _reverse_move(control, entry, entry.shift, is_redo=is_redo)
     elif any(difference.kind == "serving" for difference in entry.differences):
-        _agent(control, entry, again=again)
+        _reverse_agent_request(control, entry, is_redo=is_redo)
     elif entry.differences[0].kind == socket_pauses.KIND:
-        _pause(control, entry, again=again)
+        _reverse_socket_pause(control, entry, is_redo=is_redo)
     elif entry.differences[0].kind == renaming.KIND:
-        reversal = _entry(control, entry, entry.result, again=again)
-        if left := renaming.reverse(control, entry, reversal, again=again):
+        reversal = _reversal_entry(control, entry, entry.result, is_redo=is_redo)
+        if left := renaming.reverse(control, entry, reversal, again=is_redo):
             report(left)
     else:
-        _network(control, entry, again=again, force=force)
+        _reverse_network_change(control, entry, is_redo=is_redo, force=force)
 
 
 def _is_operated(change: Difference) -> bool:
@@ -273,7 +271,7 @@ def _is_operated(change: Difference) -> bool:
     return replace(before, concurrency=after.concurrency) == after
 
 
-def _shift(control: Control, entry: Entry, shift: Shift, *, again: bool) -> None:
+def _reverse_move(control: Control, entry: Entry, shift: Shift, *, is_redo: bool) -> None:
     """Undo or redo a move or a purge of messages."""
     history = control.store.renaming.history()
     # A queue of the trash keeps its name.
@@ -281,8 +279,8 @@ def _shift(control: Control, entry: Entry, shift: Shift, *, again: bool) -> None
     source = shift.source if is_trash(shift.source) else history.present(shift.source, entry.at)
     shift = replace(shift, source=source, target=target)
     change_log.check_locks(control, (*entry.objects, f"queue/{source}"))
-    if again:
-        _shift_again(control, entry, shift)
+    if is_redo:
+        _move_again(control, entry, shift)
         return
     if is_trash(shift.target):
         queues.ensure(control, [shift.source])
@@ -290,11 +288,13 @@ def _shift(control: Control, entry: Entry, shift: Shift, *, again: bool) -> None
     else:
         count = _move_back(control, entry, shift)
     control.store.journal.add(
-        _entry(control, entry, f"{plural(count, 'message')} back to {shift.source}", again=False)
+        _reversal_entry(
+            control, entry, f"{plural(count, 'message')} back to {shift.source}", is_redo=False
+        )
     )
 
 
-def _shift_again(control: Control, entry: Entry, shift: Shift) -> None:
+def _move_again(control: Control, entry: Entry, shift: Shift) -> None:
     """Repeat a change with the messages that wait now, as a new change with its own undo."""
     if entry.action == "purge":
         queues.purge(control, shift.source)
@@ -322,24 +322,26 @@ def _move_back(control: Control, entry: Entry, shift: Shift) -> int:
     return backlog.move(control, shift.target, shift.source, ids=moved) if moved else 0
 
 
-def _agent(control: Control, entry: Entry, *, again: bool) -> None:
+def _reverse_agent_request(control: Control, entry: Entry, *, is_redo: bool) -> None:
     """Undo or redo a request to an agent."""
     (change,) = entry.differences
-    expected, target = (change.before, change.after) if again else (change.after, change.before)
+    expected, target = (change.before, change.after) if is_redo else (change.after, change.before)
 
     def work() -> tuple[None, Entry]:
         fleet = control.store.fleet
         if str(fleet.agent(change.name).requested_status) != expected:
             refuse_stale([f"agent {change.name}"])
         fleet.request_agent(change.name, Desired(target))
-        return None, _entry(control, entry, f"agent {change.name} {target}", again=again)
+        return None, _reversal_entry(
+            control, entry, f"agent {change.name} {target}", is_redo=is_redo
+        )
 
     control.store.journal.keep(work)
 
 
-def _pause(control: Control, entry: Entry, *, again: bool) -> None:
+def _reverse_socket_pause(control: Control, entry: Entry, *, is_redo: bool) -> None:
     """Undo or redo the pausing or resuming of a socket."""
-    (change,) = _differences_of(entry, again=again)
+    (change,) = _differences_of(entry, is_redo=is_redo)
 
     def work() -> tuple[None, Entry]:
         _refuse_concurrent(control, entry)
@@ -348,7 +350,7 @@ def _pause(control: Control, entry: Entry, *, again: bool) -> None:
         if present != [change.before]:
             refuse_stale([f"socket {change.name}"])
         socket_pauses.write(control, entry.network, change.name, Desired(change.after))
-        return None, _entry(control, entry, describe_change([change]), again=again)
+        return None, _reversal_entry(control, entry, describe_change([change]), is_redo=is_redo)
 
     control.store.journal.keep(work)
 
@@ -365,38 +367,38 @@ class _UndoPlan(Struct, frozen=True, kw_only=True):
     changes: Changes
 
 
-def _network(control: Control, entry: Entry, *, again: bool, force: bool) -> None:
+def _reverse_network_change(control: Control, entry: Entry, *, is_redo: bool, force: bool) -> None:
     """Undo or redo a change of a network."""
     # The revision first: if the network changes in between, it is read again.
     revision = control.store.revision()
-    planned = _plan(control, entry, again=again)
+    planned = _plan(control, entry, is_redo=is_redo)
     recipes.check_links(control, planned.changes)
-    _refuse_invalid(control, entry, planned, verb="redo" if again else "undo", force=force)
+    _refuse_invalid(control, entry, planned, verb="redo" if is_redo else "undo", force=force)
 
     def work() -> tuple[None, Entry]:
         _refuse_concurrent(control, entry)
         is_current = control.store.revision() == revision
-        current = planned if is_current else _plan(control, entry, again=again)
-        _carry_out(control, current, control.clock.now() if again else entry.at)
+        current = planned if is_current else _plan(control, entry, is_redo=is_redo)
+        _carry_out(control, current, control.clock.now() if is_redo else entry.at)
         if planned.changes.names:
             result = change_log.described_changes(planned.changes)
         else:
-            result = describe_change(_differences_of(entry, again=again)) or "done"
-        return None, _entry(control, entry, result, again=again)
+            result = describe_change(_differences_of(entry, is_redo=is_redo)) or "done"
+        return None, _reversal_entry(control, entry, result, is_redo=is_redo)
 
     control.store.journal.keep(work)
     renamed_queues.follow_changes(control, planned.changes)
 
 
-def _plan(control: Control, entry: Entry, *, again: bool) -> _UndoPlan:
+def _plan(control: Control, entry: Entry, *, is_redo: bool) -> _UndoPlan:
     """Read the network and return what changes; raise `Conflict` if an object changed later."""
     present = control.store.journal.desired_state(entry.network)
-    target = revert(present, entry.differences, again=again)
+    target = revert(present, entry.differences, again=is_redo)
     spec = target.spec if target else NetworkSpec(name=entry.network)
     if present is None:
         return _UndoPlan(present=None, target=target, spec=spec, changes=diff(None, spec))
     used = [processor.name for processor in present.spec.processors]
-    names = in_turn(new_names(_differences_of(entry, again=again)), used)
+    names = in_turn(new_names(_differences_of(entry, is_redo=is_redo)), used)
     changes = replace(diff(with_new_names(present.spec, names), spec), names=names)
     return _UndoPlan(present=present, target=target, spec=spec, changes=changes)
 
@@ -443,16 +445,17 @@ def _carry_out(control: Control, planned: _UndoPlan, as_of: datetime) -> None:
     control.store.journal.restore(name, planned.target, before)
 
 
-def _entry(control: Control, entry: Entry, result: str, *, again: bool) -> Entry:
+def _reversal_entry(control: Control, entry: Entry, result: str, *, is_redo: bool) -> Entry:
     """Return the entry of the change log for the undo or redo of a change."""
-    action = "redo" if again else "undo"
-    reversal = change_log.entry_of(control, action, f"flowctl {action} {entry.id}", entry.network)
-    changed = _differences_of(entry, again=again)
+    action = "redo" if is_redo else "undo"
+    command = f"flowctl {change_log.reversal_command(action, entry.id)}"
+    reversal = change_log.entry_of(control, action, command, entry.network)
+    changed = _differences_of(entry, is_redo=is_redo)
     return replace(
         reversal, objects=entry.objects, result=result, differences=changed, undoes=entry.id
     )
 
 
-def _differences_of(entry: Entry, *, again: bool) -> tuple[Difference, ...]:
+def _differences_of(entry: Entry, *, is_redo: bool) -> tuple[Difference, ...]:
     """Return the differences that undoing or redoing a change makes."""
-    return entry.differences if again else reversed_differences(entry.differences)
+    return entry.differences if is_redo else reversed_differences(entry.differences)

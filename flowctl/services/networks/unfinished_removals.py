@@ -11,8 +11,13 @@ from flowctl.errors import Denied
 from flowctl.model.cluster.journal import Entry
 from flowctl.services.control import Control
 
-COMMENT = "deleted with its environment"
-"""The comment of such a deletion."""
+_MARK = "deleted with its environment"
+"""The comment that identifies such a deletion in the history. It is stored, so it must stay."""
+
+
+def with_mark(control: Control) -> Control:
+    """Return a control whose deletions `find` reports until their history is erased."""
+    return control.with_comment(_MARK)
 
 
 def find(control: Control, network: str = "") -> list[Entry]:
@@ -24,7 +29,7 @@ def find(control: Control, network: str = "") -> list[Entry]:
     if copies := set(filter(environment_of, known)):
         copies -= {present.name for present in control.store.flows.networks()}
     latest = (control.store.journal.entries(network=name, limit=1) for name in sorted(copies))
-    return [entry for entries in latest for entry in entries if entry.comment == COMMENT]
+    return [entry for entries in latest for entry in entries if entry.comment == _MARK]
 
 
 def command_for(network: str) -> str:

@@ -23,7 +23,8 @@ from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.changes.diff import Changes, diff, differences, revert
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, network_edits
-from flowctl.services.networks.recipes import Plan, Recipe
+from flowctl.services.networks.recipe_reading import Recipe
+from flowctl.services.networks.recipes import Plan
 from flowctl.services.object_names import scope, split, the_network
 from flowctl.services.sources.planned_code import Origin
 

@@ -1,8 +1,7 @@
 """Gives up failed calls: deletes their dead letters, and notifies waiting gathers and joins.
 
 `remove` serves `flowctl errors rm`, and frees the keys of the calls, so that they can be sent
-again. `cancel` serves cancellations, and keeps the records. `calls/replays.py` defines
-ticket and stranded, and `calls/reported_failures.py` the reports of canvases.
+again. `cancel` serves cancellations, and keeps the records.
 """
 
 from __future__ import annotations
@@ -11,6 +10,7 @@ import shlex
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import NamedTuple
 
 from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import BrokerUnavailable, Denied, Refused, TimedOut
@@ -23,14 +23,28 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.waits import JoinMode
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import replays, reported_failures
+from flowctl.services.calls import (
+    failed_calls,
+    letter_lookup,
+    repeating,
+    reported_failures,
+    retry_checks,
+)
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import backlog, unrun_calls
 from flowctl.services.records import call_changes, call_descent
 
-_Letters = dict[QueueName, list[tuple[Call, Message]]]
-"""Failed calls with their dead letters, by the queue of their socket."""
+
+class _SocketLetters(NamedTuple):
+    """Failed calls of one socket, with their dead letters."""
+
+    pairs: list[tuple[Call, Message]]
+    copies: Counter[str]
+
+
+_Letters = dict[QueueName, _SocketLetters]
+"""By the queue of the socket."""
 
 
 def remove(control: Control, calls: Sequence[Call]) -> int:
@@ -48,15 +62,15 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
     control.may_write(Right.OPERATE, *{call.network for call in calls})
     call_changes.check_locks(control, calls)
     letters = _letters_by_queue(control, calls)
-    gone = Counter({call.id: 1 for pairs in letters.values() for call, _ in pairs})
+    gone = Counter({call.id: 1 for pairs, _ in letters.values() for call, _ in pairs})
     reports = reported_failures.awaited_reports(control, calls)
     with_tickets = {*gone, *(report.id for report, _ in reports)}
     others = [call for call in calls if call.id not in with_tickets]
-    present, _ = replays.by_removed_socket(control, others)
-    stranded = {call.id: call for call in control.store.traffic.retries.find_awaited(present)}
-    calls = [call for call in calls if call.id not in stranded]
+    present, _ = retry_checks.by_removed_socket(control, others)
+    awaited = {call.id: call for call in control.store.traffic.retries.find_awaited(present)}
+    calls = [call for call in calls if call.id not in awaited]
     if not calls:
-        replays.refuse_stranded([*stranded.values()])
+        retry_checks.refuse_awaited_without_letter([*awaited.values()])
     dead = [dead_queue(queue) for queue in letters]
     numbers = call_changes.record(control, "remove", "flowctl errors rm", calls, queues=dead)
     composing = reported_failures.composing_calls(control, calls)
@@ -74,7 +88,7 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
     for number, group in numbers.items():
         count = sum(gone[call.id] for call in group)
         control.store.journal.record_result(number, f"{plural(count, 'failed call')} deleted")
-    replays.refuse_stranded([*stranded.values()])
+    retry_checks.refuse_awaited_without_letter([*awaited.values()])
     return gone.total()
 
 
@@ -102,7 +116,7 @@ def cancel(control: Control, calls: Sequence[Call]) -> list[CallId]:
     Raises:
         TimedOut: the dead letter of one has not reached its queue.
     """
-    if not (chosen := replays.not_replayed(control, calls)):
+    if not (chosen := failed_calls.not_retried(control, calls)):
         return []
     control.may_write(Right.OPERATE, *{call.network for call in chosen})
     call_changes.check_locks(control, chosen)
@@ -136,7 +150,7 @@ def cancel_in_runs(
             for call in traffic.calls.with_status(run_id, [CallStatus.FAILED])
             if not call.is_caught
         ]
-        _, dropped = replays.by_dropped_retry(control, uncaught)
+        _, dropped = retry_checks.by_dropped_retry(control, uncaught)
         compositions = [call.id for call in dropped if call.fails_with_step]
         succeeded = traffic.cancels.find_succeeded(compositions) if compositions else set()
         cancel(control, [call for call in dropped if call.id not in succeeded])
@@ -157,21 +171,18 @@ def _cancel_left_steps(control: Control, calls: Sequence[Call]) -> None:
 
 def _letters_by_queue(control: Control, calls: Sequence[Call]) -> _Letters:
     letters: _Letters = {}
-    for (network, name), group in replays.by_socket(control, calls).items():
+    for (network, name), group in repeating.by_socket(control, calls).items():
         queue = queue_of(network, name)
-        chosen = {call.id: call for call in group}
-        # In the order of the queue: what is at its front is found at once.
-        queued = replays.dead_letters(control, dead_queue(queue), set(chosen)).values()
-        letters[queue] = [(chosen[letter.id], letter) for letter in queued if letter.id in chosen]
+        queued = letter_lookup.read(control, dead_queue(queue), {call.id for call in group})
+        letters[queue] = _SocketLetters(queued.paired_with(group), queued.copies)
     return letters
 
 
 def _end_letters(control: Control, letters: _Letters) -> None:
-    for queue, pairs in letters.items():
+    for queue, (pairs, copies) in letters.items():
         # First, because only the letters have the tickets.
         unrun_calls.give_up(control, queue, pairs)
         dead = dead_queue(queue)
-        copies = replays.count_copies(control, dead) if pairs else Counter()
         for call, _ in pairs:
             backlog.forget_letter(control, dead, call.id, copies[call.id])
 
@@ -200,7 +211,7 @@ def _joined_values(control: Control, calls: Sequence[Call]) -> list[Call]:
     The work of these values is not done.
     """
     traffic = control.store.traffic
-    firsts = [_first_attempt(control, call) for call in replays.not_replayed(control, calls)]
+    firsts = [_first_attempt(control, call) for call in failed_calls.not_retried(control, calls)]
     ids: list[CallId] = []
     with suppress(Denied):  # an account with hidden payloads
         ids = traffic.joins.find_values([call.id for call in firsts])
@@ -221,7 +232,7 @@ def _release_keys(control: Control, calls: Sequence[Call]) -> None:
 
     A key is kept while a retry may do their work.
     """
-    firsts = [_first_attempt(control, call) for call in replays.not_replayed(control, calls)]
+    firsts = [_first_attempt(control, call) for call in failed_calls.not_retried(control, calls)]
     by_network = defaultdict[str, list[Call]](list)
     places = renamed_queues.present_sockets(control, firsts)
     for call in firsts:

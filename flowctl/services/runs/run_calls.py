@@ -12,7 +12,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.tags import Selector
 from flowctl.model.ids import CallId
-from flowctl.services.calls import approvals, replays, run_states
+from flowctl.services.calls import approvals, failed_calls, run_states
 from flowctl.services.control import Control
 from flowctl.services.records import call_descent, call_selectors
 
@@ -29,8 +29,8 @@ def failed(control: Control, name: str) -> list[Call]:
         Refused: it has none.
     """
     state = run_states.read(control, name)
-    which = replays.Choice(filter=CallFilter(run_id=state.id, limit=_MOST))
-    calls = replays.failures(control, which) + replays.interrupted_retries(control, state)
+    which = failed_calls.Choice(filter=CallFilter(run_id=state.id, limit=_MOST))
+    calls = failed_calls.failures(control, which) + failed_calls.interrupted_retries(control, state)
     if not calls:
         raise Refused(
             f"run {state.id[:12]} has no failed call to retry: its status is {state.status}",

@@ -29,7 +29,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.listed_runs import ListedRun
 from flowctl.model.summaries import RunRow
-from flowctl.services.calls import earlier_replays, replays, run_summaries
+from flowctl.services.calls import earlier_replays, failed_calls, run_summaries
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.object_names import scope
@@ -312,7 +312,7 @@ def _with_details(control: Control, runs: Sequence[ListedRun]) -> list[ListedRun
         approvals = search.undecided([run.id for run in runs if run.waiting], MOST_APPROVALS)
         failed = search.latest_failures([run.id for run in runs if run.failed])
         calls = control.store.traffic.calls.find(failed)
-        failures = {call.run_id: call for call in replays.not_replayed(control, calls)}
+        failures = {call.run_id: call for call in failed_calls.not_retried(control, calls)}
         running = (run for run in runs if run.only_running)
         reported = {run.id: events.latest_data(control, run.only_running) for run in running}
     return [

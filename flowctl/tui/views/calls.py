@@ -28,11 +28,19 @@ from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.calls.callpage import call_lines
 from flowctl.output.render.calls.replay_plans import plan_text
 from flowctl.portable.formats.unset_marks import without_marks
-from flowctl.services.calls import calls, earlier_replays, handled_failures, queued, replays
+from flowctl.services.calls import (
+    calls,
+    earlier_replays,
+    handled_failures,
+    queued,
+    repeating,
+    replays,
+    retrying,
+)
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.records.call_selectors import selecting
-from flowctl.services.runs import removed_failures, replay_plans
+from flowctl.services.runs import removed_failures, replay_plans, replay_sending
 from flowctl.services.values.edited_inputs import with_marks
 from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
 from flowctl.tui.core.background_reads import Read
@@ -62,7 +70,7 @@ def _again(control: Control, target: Target, argument: str) -> str:
     edited = calls.json_payload(argument)
     old = calls.find(control, target.name)
     if old.status is CallStatus.FAILED:
-        replays.retry(control, [old], edited, named=True)
+        retrying.retry(control, [old], edited, named=True)
         return f"{old.id[:12]} runs again with a new input"
     repeat = replays.replay(control, old.id, edited)
     return "; ".join(
@@ -87,7 +95,7 @@ def _replay_preview(control: Control, target: Target) -> list[Line]:
 
 
 def _retry(control: Control, target: Target, _argument: str) -> str:
-    replays.retry(control, [calls.find(control, target.name)], named=True)
+    retrying.retry(control, [calls.find(control, target.name)], named=True)
     return f"{target.name[:12]} retried in its run"
 
 
@@ -113,7 +121,7 @@ def _version_preview(control: Control, target: Target) -> list[Line]:
 
 
 def _replay_version(control: Control, target: Target, _argument: str) -> str:
-    repeats = replay_plans.carry_out(control, _version_plan(control, target))
+    repeats = replay_sending.carry_out(control, _version_plan(control, target))
     return f"{target.address}: {plural(len(repeats), 'call')} replayed"
 
 
@@ -189,7 +197,7 @@ class Repeating(View):
 
         def job(control: Control) -> None:
             try:
-                given = replays.read_input(control, calls.find(control, target.name))
+                given = repeating.read_input(control, calls.find(control, target.name))
             except FlowError as error:
                 self.post_message(Repeating.Given(target, "", error.message))
             else:

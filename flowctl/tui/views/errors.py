@@ -23,7 +23,14 @@ from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.calls.failures import cause_lines, latest_lines
 from flowctl.output.render.calls.failures import failures as table
 from flowctl.output.render.calls.run_lists import fitted
-from flowctl.services.calls import earlier_replays, failures, handled_failures, remedies, replays
+from flowctl.services.calls import (
+    earlier_replays,
+    failures,
+    handled_failures,
+    remedies,
+    retry_checks,
+    retrying,
+)
 from flowctl.services.control import Control
 from flowctl.services.networks import task_names
 from flowctl.services.operations import Danger
@@ -67,10 +74,10 @@ def _retry_group(control: Control, target: Target, _argument: str) -> str:
         message = f"{target.name}: {plural(count, 'call')} retried"
         return "; ".join(filter(None, [message, describe_left_out(control, dead)]))
     chosen = _calls_of(control, target)
-    failed, notes = replays.retriable(control, chosen)
+    failed, notes = retry_checks.retriable(control, chosen)
     if not failed:
         raise remedies.nothing_retried(control, chosen, notes, target.name)
-    count = len(replays.retry(control, failed))
+    count = len(retrying.retry(control, failed))
     return "; ".join([f"{target.name}: {plural(count, 'call')} retried", *notes])
 
 

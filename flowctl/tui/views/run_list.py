@@ -42,7 +42,7 @@ from flowctl.output.render.calls import run_lists
 from flowctl.output.render.calls.approvals import summarize
 from flowctl.output.render.calls.cancellations import describe_cancellation
 from flowctl.recipe.syntax.times import moment
-from flowctl.services.calls import handled_failures, remedies, replays
+from flowctl.services.calls import handled_failures, remedies, retry_checks, retrying
 from flowctl.services.control import Control
 from flowctl.services.networks import task_names
 from flowctl.services.operations import Danger
@@ -125,16 +125,16 @@ def _cancel_all(
 
 def _retry(control: Control, target: Target, _argument: str) -> str:
     chosen = run_calls.failed(control, target.name)
-    failed, notes = replays.retriable(control, chosen)
+    failed, notes = retry_checks.retriable(control, chosen)
     if not failed:
         raise remedies.nothing_retried(control, chosen, notes, f"run {target.name[:12]}")
-    count = len(replays.retry(control, failed))
+    count = len(retrying.retry(control, failed))
     return "; ".join([f"run {target.name[:12]}: {plural(count, 'call')} retried", *notes])
 
 
 def _retry_preview(control: Control, target: Target) -> list[Line]:
     try:
-        failed, notes = replays.retriable(control, run_calls.failed(control, target.name))
+        failed, notes = retry_checks.retriable(control, run_calls.failed(control, target.name))
     except (Refused, NotFound) as error:  # the warnings about the other runs are still needed
         return warning_lines(error.message)
     warnings = [handled_failures.retry_warning(control, failed), *notes]

@@ -8,8 +8,8 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.rollouts import RolloutState
 from flowctl.output.render.basics.lines import Line
 from flowctl.planning.rollout_reports import sentence
-from flowctl.services.calls import handled_failures, replays
-from flowctl.services.calls.replays import Choice
+from flowctl.services.calls import failed_calls, handled_failures, retry_checks, retrying
+from flowctl.services.calls.failed_calls import Choice
 from flowctl.services.control import Control
 from flowctl.services.networks import rollouts
 from flowctl.services.operations import Danger
@@ -65,7 +65,7 @@ def _decision(verb: str, key: str, summary: str, state: RolloutState) -> Action:
 
 def _failures(control: Control, target: Target) -> list[Call]:
     ran_by = selecting(control, CallFilter(limit=_MOST_RETRIED), ran_by=target.name)
-    return replays.failures(control, Choice(filter=ran_by))
+    return failed_calls.failures(control, Choice(filter=ran_by))
 
 
 def _retry_preview(control: Control, target: Target) -> list[Line]:
@@ -73,8 +73,8 @@ def _retry_preview(control: Control, target: Target) -> list[Line]:
 
 
 def _retry(control: Control, target: Target, _argument: str) -> str:
-    failed, notes = replays.retriable(control, _failures(control, target))
-    count = len(replays.retry(control, failed))
+    failed, notes = retry_checks.retriable(control, _failures(control, target))
+    count = len(retrying.retry(control, failed))
     return "; ".join([f"{target.name}: {plural(count, 'call')} retried", *notes])
 
 

@@ -11,7 +11,7 @@ from flowctl.api.reading import ReadHandlers
 from flowctl.client.session import ClientSession
 from flowctl.errors import NotFound
 from flowctl.services.control import Control
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading, recipes
 from tests.stores import shop
 
 
@@ -25,7 +25,7 @@ def get(control: Control, name: str) -> dict[str, Any]:
 def test_versions_of_a_network_are_listed(control: Control) -> None:
     acting = control.for_user("cli", "flowctl apply")
     for name in ("shop", "other"):
-        recipe = recipes.Recipe(spec=shop(name=name), source="")
+        recipe = recipe_reading.Recipe(spec=shop(name=name), source="")
         recipes.apply(acting, recipes.plan(acting, recipe))
     found = get(control, "shop")
     assert (found["kind"], [item["name"] for item in found["items"]]) == ("versions", ["shop@1"])

@@ -16,7 +16,7 @@ import pytest
 from flowctl import App
 from flowctl.errors import InvalidInput, RecipeError
 from flowctl.portable.tasks import sending
-from flowctl.services.networks import python_flows, recipes
+from flowctl.services.networks import python_flows, recipe_reading
 
 START = "from flowctl import App, Context\napp = App('shop')\n"
 app = App("shop")
@@ -101,8 +101,11 @@ def test_an_app_is_the_network_of_its_recipe(project: Path) -> None:
           - {from: tasks.price, to: post.letter, on: error, argument: context}
         """
     (found,) = python_flows.read("store.tasks:app")
-    assert found.spec == recipes.parse_recipe(dedent(text), "text", project).spec
-    assert found.spec == recipes.parse_recipe(recipes.text(found), "export", project).spec
+    assert found.spec == recipe_reading.parse_recipe(dedent(text), "text", project).spec
+    assert (
+        found.spec
+        == recipe_reading.parse_recipe(recipe_reading.text(found), "export", project).spec
+    )
     assert found.source == "store.tasks:app"
 
 

@@ -10,7 +10,7 @@ import pytest
 from flowctl import App, Composition, Failure, LocalFlow, parallel
 from flowctl.cli.frame.session import Session
 from flowctl.errors import Refused
-from flowctl.services.calls import replays
+from flowctl.services.calls import failed_calls, retry_checks, retrying
 from flowctl.services.runs import tagged_cancellations
 from tests.advice import run_command
 
@@ -128,8 +128,9 @@ def test_other_tenants_are_spared_if_that_is_promised(
     code, output = run_command(control, ["cancel", "--tag", "tenant=b", "--only-tagged"])
     BROKEN.clear()
     flow.advance("1m")
-    replays.retry(
-        control, replays.retriable(control, replays.failures(control, replays.Choice()))[0]
+    retrying.retry(
+        control,
+        retry_checks.retriable(control, failed_calls.failures(control, failed_calls.Choice()))[0],
     )
     flow.advance("2h")
     # The calls that a tagged call has sent are cancelled as tagged ones.

@@ -11,7 +11,7 @@ from flowctl import LocalFlow, parallel
 from flowctl.errors import Refused
 from flowctl.model.calls.runs import RunStatus
 from flowctl.output.render.calls.cancellations import describe_cancellation
-from flowctl.services.calls import cancellations, replays, run_states
+from flowctl.services.calls import cancellations, failed_calls, run_states
 from flowctl.services.cluster import locks
 from flowctl.services.queues import queues
 from flowctl.services.runs import run_cancellations, tagged_cancellations
@@ -49,7 +49,7 @@ def test_a_failed_run_is_given_up_and_others_stay(flow: LocalFlow) -> None:
     flow.advance("1m")
     assert "2 failed calls; no call is left to start" in describe_cancellation(gone)
     assert run_states.read(control, handle.id).status is RunStatus.CANCELLED
-    assert [call.id for call in replays.failures(control, replays.Choice())] == [other.id]
+    assert [call.id for call in failed_calls.failures(control, failed_calls.Choice())] == [other.id]
     letters = queues.all_messages(control, "scopes.tasks.work.dead")
     assert [letter.id for letter in letters] == [other.id]
     assert ran == RAN
@@ -61,7 +61,7 @@ def test_a_failed_clean_up_stays_and_is_reported(flow: LocalFlow) -> None:
     flow.failures()
     gone = run_cancellations.cancel_run(flow._control, handle.id)
     assert "it still has 1 failed call" in describe_cancellation(gone)
-    (failed,) = replays.failures(flow._control, replays.Choice())
+    (failed,) = failed_calls.failures(flow._control, failed_calls.Choice())
     assert failed.is_handler
 
 

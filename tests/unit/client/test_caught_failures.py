@@ -18,7 +18,16 @@ from flowctl.output.render.basics.table import builtin
 from flowctl.output.render.calls.call_tables import calls as calls_table
 from flowctl.output.render.calls.call_tables import failure_text
 from flowctl.output.render.calls.cancellations import cancelled_call, describe_cancellation
-from flowctl.services.calls import calls, cancellations, replays, run_states, unhandled_failures
+from flowctl.services.calls import (
+    calls,
+    cancellations,
+    failed_calls,
+    replays,
+    retry_checks,
+    retrying,
+    run_states,
+    unhandled_failures,
+)
 from flowctl.services.queues import queues
 from flowctl.services.runs import found_runs, run_cancellations
 from flowctl.state.calls.silent_failures import _MAY_BE_SILENT
@@ -158,7 +167,7 @@ def test_a_run_whose_failures_were_caught_is_done(flow: LocalFlow) -> None:
     assert found.status is RunStatus.DONE
     assert [row.failed for row in control.store.traffic.calls.run_totals([handle.id])] == [0]
     assert flow.failures() == []
-    assert replays.failures(control, replays.Choice()) == []
+    assert failed_calls.failures(control, failed_calls.Choice()) == []
     assert checks.recent_failures(control) == []
     assert checks.failed_runs(control) == []
     assert queues.all_messages(control, "trips.tasks.book.dead") == []
@@ -178,7 +187,7 @@ def test_a_caught_failure_is_shown_but_not_retried(flow: LocalFlow) -> None:
             action.id for action in CHANGES if action.when and action.when(target)
         ]
     with pytest.raises(Refused, match="was caught"):
-        replays.retry(flow._control, [step], named=True)
+        retrying.retry(flow._control, [step], named=True)
     with pytest.raises(CallFailed, match="KeyError"):
         handle.run_result(book)
 
@@ -197,9 +206,11 @@ def test_a_second_retry_does_not_restart_a_composition_whose_handler_is_queued(f
         flow.check()
     control = flow._control
     for expected in (["tasks.undo"], []):
-        chosen, _ = replays.retriable(control, replays.failures(control, replays.Choice()))
+        chosen, _ = retry_checks.retriable(
+            control, failed_calls.failures(control, failed_calls.Choice())
+        )
         assert [call.socket for call in chosen] == expected
-        replays.retry(control, chosen)
+        retrying.retry(control, chosen)
     broken.clear()
     flow.resume()
     assert ran == ["undo"]
@@ -224,7 +235,7 @@ def test_a_final_failure_is_reported_once_and_ends_with_a_replay(
     control = flow._control
     with pytest.raises((KeyError, CallFailed), match=r"hotel|deadline"):
         flow.check()
-    [failed] = replays.failures(control, replays.Choice())
+    [failed] = failed_calls.failures(control, failed_calls.Choice())
     assert failed.failure.type == type_
     assert (state(flow, handle).status, state(flow, handle).failed) == (RunStatus.FAILED, 1)
     assert unhandled_failures.find(control) == [failed]
@@ -232,10 +243,10 @@ def test_a_final_failure_is_reported_once_and_ends_with_a_replay(
         handle.run_result(rescue)
     remedy = f"flowctl replay {handle.id[:12]} starts one again"
     note = f"1 composition skipped after clean-up or a deadline: {remedy}"
-    assert replays.retriable(control, [failed]) == ([], [note])
+    assert retry_checks.retriable(control, [failed]) == ([], [note])
     for call in (failed, handle.call):
         with pytest.raises(Refused, match="cannot continue") as refusal:
-            replays.retry(control, [call], named=True)
+            retrying.retry(control, [call], named=True)
         assert f"flowctl replay {handle.id[:12]} " in refusal.value.remedy
     broken.clear()
     repeat = replays.replay(control, handle.id)
@@ -275,9 +286,9 @@ def test_a_clean_up_that_failed_after_a_cancellation_is_retried(
     assert len(queues.all_messages(control, "trips.tasks.undo.dead")) == 1
     if not has_letter:
         control.broker.purge("trips.tasks.undo.dead")
-    assert replays.retriable(control, [failed]) == ([failed], [])
+    assert retry_checks.retriable(control, [failed]) == ([failed], [])
     broken.clear()
-    replays.retry(control, [failed], named=True)
+    retrying.retry(control, [failed], named=True)
     flow.resume()
     assert ran == ["undo"]
     assert state(flow, handle).status is RunStatus.CANCELLED

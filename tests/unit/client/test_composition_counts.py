@@ -10,7 +10,7 @@ from flowctl.model.calls.call_queries import CallFilter, RunCount
 from flowctl.model.calls.runs import RunStatus
 from flowctl.output.render.calls import paths
 from flowctl.output.render.calls.traces import trace_text
-from flowctl.services.calls import calls, failures, replays
+from flowctl.services.calls import calls, failed_calls, failures, retry_checks, retrying
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.networks import networks
 from flowctl.services.records import call_selectors
@@ -22,7 +22,7 @@ __all__ = ["flow", "shop"]
 
 def failed_sockets(flow):
     flow.failures()
-    return [call.socket for call in replays.failures(flow._control, replays.Choice())]
+    return [call.socket for call in failed_calls.failures(flow._control, failed_calls.Choice())]
 
 
 def end_of(flow, handle):
@@ -57,7 +57,7 @@ def test_a_failed_step_is_one_failure(flow, shop):
     assert {name: card.failures for name, card in cards.items() if card.failures} == {
         "tasks.price": 1
     }
-    explained, _ = failures.explain(control, replays.Choice(names=(handle.id,)))
+    explained, _ = failures.explain(control, failed_calls.Choice(names=(handle.id,)))
     assert [found.socket for found in explained] == ["tasks.price"]
     text = trace_text(handle.trace().calls)
     assert "parallel  failed" in text
@@ -91,12 +91,12 @@ def test_a_rejection_is_one_failure_that_no_retry_undoes(flow, shop):
     assert failed_sockets(flow) == ["approvals.review"]
     assert counts(flow, handle) == {(5, 1)}
     failed = flow.failures()
-    assert replays.retriable(flow._control, failed) == (
+    assert retry_checks.retriable(flow._control, failed) == (
         [],
         ["1 call of rejected approvals skipped"],
     )
     with pytest.raises(Refused, match="cannot undo a decision"):
-        replays.retry(flow._control, failed, named=True)
+        retrying.retry(flow._control, failed, named=True)
 
 
 def test_a_run_stays_failed_after_the_record_of_its_step_is_deleted(flow, shop):
@@ -128,7 +128,7 @@ def test_a_replay_plan_counts_each_task_once(flow, shop):
 @pytest.mark.parametrize("text", ['"tea"', '{"item": "tea"}'])
 def test_a_step_is_retried_with_its_first_argument_or_with_all(flow, shop, text):
     handle = shop.checkout.send(shop.Order(1, ["pot"]))
-    replays.retry(flow._control, flow.failures(), calls.json_payload(text), named=True)
+    retrying.retry(flow._control, flow.failures(), calls.json_payload(text), named=True)
     flow.resume()
     assert handle.result() == "1: 4.5"
 
@@ -136,7 +136,7 @@ def test_a_step_is_retried_with_its_first_argument_or_with_all(flow, shop, text)
 def test_a_record_is_the_first_argument_of_a_retry(flow, shop):
     handle = shop.first_item.send(shop.Order(1, []))
     edited = calls.json_payload('{"id": 1, "items": ["tea"]}')
-    replays.retry(flow._control, flow.failures(), edited, named=True)
+    retrying.retry(flow._control, flow.failures(), edited, named=True)
     flow.resume()
     assert handle.result() == "tea"
 
@@ -145,7 +145,7 @@ def test_a_retry_with_a_wrong_input_is_refused(flow, shop, monkeypatch):
     monkeypatch.setattr("flowctl.services.cluster.health.unserved_reason", lambda *_: "")
     shop.checkout.send(shop.Order(1, ["pot"]))
     with pytest.raises(InvalidArguments, match="item"):
-        replays.retry(flow._control, flow.failures(), calls.json_payload("3"), named=True)
+        retrying.retry(flow._control, flow.failures(), calls.json_payload("3"), named=True)
     assert failed_sockets(flow) == ["tasks.price"]
 
 

@@ -15,7 +15,13 @@ from flowctl.errors import Refused
 from flowctl.features.monitoring.services import checks
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
-from flowctl.services.calls import cancellations, handled_failures, replays, unhandled_failures
+from flowctl.services.calls import (
+    cancellations,
+    failed_calls,
+    handled_failures,
+    retrying,
+    unhandled_failures,
+)
 from flowctl.services.runs import removed_failures, replay_plans
 
 app = App("docs")
@@ -82,7 +88,7 @@ def cuts(flow: LocalFlow, tmp_path: Path) -> LocalFlow:
 
 def failed(flow: LocalFlow) -> list[Call]:
     flow.failures()
-    return replays.failures(flow._control, replays.Choice())
+    return failed_calls.failures(flow._control, failed_calls.Choice())
 
 
 def test_a_retry_of_a_step_warns_of_the_error_plug_of_the_outermost_task(flow: LocalFlow) -> None:
@@ -151,7 +157,7 @@ def test_a_failure_without_a_dead_letter_is_reported_until_its_run_is_given_up(
     assert finding.text.endswith(f"at cuts/{socket} with {failure_type}")
     (call,) = (call for call in unhandled_failures.find(control) if call.run_id == first.id)
     with pytest.raises(Refused) as refusal:
-        replays.retry(control, [call], named=True)
+        retrying.retry(control, [call], named=True)
     assert f"flowctl cancel --run {first.id}" in refusal.value.remedy
     cancellations.request_run(control, first.id)
     (left,) = unhandled_failures.find(control)

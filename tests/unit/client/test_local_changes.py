@@ -3,7 +3,7 @@
 import pytest
 
 from flowctl import LocalFlow
-from flowctl.services.calls import replays
+from flowctl.services.calls import failed_calls, retrying
 from flowctl.services.networks import recipes
 from tests.unit.client.local_recipes import failure_types, read, waiting, write
 
@@ -48,7 +48,7 @@ class Run:
     def retry(self):
         self._monkeypatch.setenv("REPAIRED", "1")
         control = self.flow._control
-        replays.retry(control, replays.failures(control, replays.Choice()))
+        retrying.retry(control, failed_calls.failures(control, failed_calls.Choice()))
         self.flow.resume()
 
 

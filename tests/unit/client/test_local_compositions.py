@@ -25,7 +25,13 @@ from flowctl.features.monitoring.services import flow_graphs
 from flowctl.model.calls.call_events import BATCH, unpack
 from flowctl.model.calls.call_totals import totals_of
 from flowctl.model.cluster.retention import Age
-from flowctl.services.calls import calls, cancellations, replays
+from flowctl.services.calls import (
+    calls,
+    cancellations,
+    failed_calls,
+    retry_checks,
+    retrying,
+)
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.records import retention
 from flowctl.services.runs import removed_failures
@@ -58,8 +64,10 @@ def repair(flow, tmp_path):
     (tmp_path / "ledger.repaired").touch()
     flow.failures()
     control = flow._control
-    chosen, _ = replays.retriable(control, replays.failures(control, replays.Choice()))
-    replays.retry(control, chosen)
+    chosen, _ = retry_checks.retriable(
+        control, failed_calls.failures(control, failed_calls.Choice())
+    )
+    retrying.retry(control, chosen)
     flow.resume()
 
 
@@ -149,8 +157,8 @@ def test_a_failure_that_is_retried_before_its_report_is_read_reaches_no_plug(
 
     def read_after_a_retry(*arguments):
         (tmp_path / "ledger.repaired").touch()
-        failed = replays.failures(flow._control, replays.Choice(socket="tasks.price"))
-        replays.retry(flow._control, failed)
+        failed = failed_calls.failures(flow._control, failed_calls.Choice(socket="tasks.price"))
+        retrying.retry(flow._control, failed)
         return read_report(*arguments)
 
     monkeypatch.setattr(canvas_steps, "_fail_canvas", read_after_a_retry)
@@ -170,7 +178,7 @@ def test_a_step_inside_an_omitted_part_is_not_retried(flow, shop, tmp_path):
     repair(flow, tmp_path)
     assert flow.results(shop.charge) == ["2: 4.5"]
     with pytest.raises(Refused, match="has continued without it"):
-        replays.retry(flow._control, errors(flow), named=True)
+        retrying.retry(flow._control, errors(flow), named=True)
 
 
 @pytest.mark.parametrize("first", ["tea", "pot"], ids=["ended", "open"])
@@ -335,7 +343,7 @@ def test_a_mistake_is_refused_before_anything_is_sent(shop, build, message):
 
 def errors(flow, **choice):
     flow.failures()
-    return replays.failures(flow._control, replays.Choice(**choice))
+    return failed_calls.failures(flow._control, failed_calls.Choice(**choice))
 
 
 def has_incomplete_gather(flow):
@@ -364,9 +372,9 @@ def test_a_removed_failure_of_a_composition_is_not_awaited_by_its_gather(flow, s
 def test_an_omitted_step_is_not_retried(flow, shop):
     shop.price.map(["pot", "cup"], on_failure="omit").call()
     failed = errors(flow)
-    assert replays.retriable(flow._control, failed)[0] == []
+    assert retry_checks.retriable(flow._control, failed)[0] == []
     with pytest.raises(Refused, match="continued without it"):
-        replays.retry(flow._control, failed, named=True)
+        retrying.retry(flow._control, failed, named=True)
 
 
 def test_a_task_is_removed_with_its_failed_step(flow, shop):
@@ -417,6 +425,6 @@ def test_the_input_of_a_run_is_that_of_its_edited_retry():
         handle = receive.send("nowhere")
         local.failures()
         failed = calls.find(local._control, handle.id)
-        replays.retry(local._control, [failed], arguments({"address": "Main Street"}))
+        retrying.retry(local._control, [failed], arguments({"address": "Main Street"}))
         local.resume()
         assert local.results(deliver) == ["Main Street"]

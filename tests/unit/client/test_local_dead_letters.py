@@ -13,7 +13,13 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import Outgoing, Payload, SendOptions
 from flowctl.model.cluster.retention import Age
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls, cancellations, replays
+from flowctl.services.calls import (
+    calls,
+    cancellations,
+    failed_calls,
+    retry_checks,
+    retrying,
+)
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.queues import queues
 from flowctl.services.records import retention
@@ -60,7 +66,7 @@ def gather(on_failure, source="price"):
 
 
 def errors(flow, socket=""):
-    return replays.failures(flow._control, replays.Choice(socket=socket))
+    return failed_calls.failures(flow._control, failed_calls.Choice(socket=socket))
 
 
 def listed(flow):
@@ -151,11 +157,11 @@ def test_a_gather_fails_when_the_failure_of_its_stream_is_deleted(start):
 def test_an_awaited_failure_without_its_letter_stays_until_its_run_is_cancelled(start):
     with start(SOCKETS, ["each price", gather("wait")]) as flow:
         run, control = flow.send("p.each", [1, 2, 3]), flow._control
-        control.broker.purge(replays.dead_queue("n.p.price"))
-        for act in (replays.retry, removed_failures.remove):
+        control.broker.purge(dead_queue("n.p.price"))
+        for act in (retrying.retry, removed_failures.remove):
             with pytest.raises(Refused, match="whose dead letter is gone"):
                 act(control, errors(flow))
-        chosen, (note,) = replays.retriable(control, errors(flow))
+        chosen, (note,) = retry_checks.retriable(control, errors(flow))
         assert not chosen
         assert "dead letters are gone" in note
         cancellations.request_run(control, run.id)
@@ -168,7 +174,7 @@ def test_an_edited_value_keeps_its_argument_in_a_join_by_a_field(start, plugs):
     with start(BY_ID | {"report": "same"}, ["each join argument=a", *plugs]) as flow:
         flow.send("p.each", [{"id": 1}])
         flow.advance(10)
-        replays.retry(flow._control, errors(flow), Payload(b'{"id":3}'), named=True)
+        retrying.retry(flow._control, errors(flow), Payload(b'{"id":3}'), named=True)
         flow.send("p.join", {"id": 3, "b": 1}, argument="b")
         assert flow.results("p.join") == [[{"id": 3}, {"id": 3, "b": 1}]]
 
@@ -178,7 +184,7 @@ def test_an_edited_value_returns_to_the_join_of_its_fork(start):
     with start(sockets, [*FORK, gather("wait", "join")]) as flow:
         flow.send("p.each", [1])
         flow.advance(18)
-        replays.retry(flow._control, errors(flow), Payload(b"7"), named=True)
+        retrying.retry(flow._control, errors(flow), Payload(b"7"), named=True)
         flow.advance(3)
         assert flow.results("p.all") == [[[7, 1]]]
 
@@ -236,7 +242,7 @@ def test_a_failure_is_kept_as_long_as_its_dead_letter(start):
         flow.send("p.each", [1, 2])
         flow.send("p.price", 2)
         assert collect(flow) == [("p.price", CallStatus.FAILED)]
-        flow._control.broker.purge(replays.dead_queue("n.p.price"))
+        flow._control.broker.purge(dead_queue("n.p.price"))
         assert collect(flow) == []
 
 
@@ -255,7 +261,7 @@ def test_a_retry_is_kept_as_long_as_its_failure(start, monkeypatch):
     with start(sockets, ["each price", "each other", "price all on=error"]) as flow:
         flow.send("p.each", [2])
         monkeypatch.setenv("REPAIRED", "1")
-        replays.retry(flow._control, errors(flow, "p.price"))
+        retrying.retry(flow._control, errors(flow, "p.price"))
         flow.resume()
         collect(flow)
         assert listed(flow) == [("p.other", "AssertionError")]
@@ -276,7 +282,7 @@ def test_the_queued_retry_of_a_tagged_failure_is_cancelled(start, monkeypatch):
     sockets = SOCKETS | {"same": {"task": "same", "tags": {"order": "id"}}, "order": "price_of"}
     with start(sockets, ["each same", "same order", "order all on=error"]) as flow:
         flow.send("p.each", [{"id": 1}, {"id": 2}])
-        replays.retry(flow._control, errors(flow, "p.order"))
+        retrying.retry(flow._control, errors(flow, "p.order"))
         tagged_cancellations.cancel(flow._control, ("order=1",), only_tagged=True)
         monkeypatch.setenv("REPAIRED", "1")
         flow.resume()
@@ -307,7 +313,7 @@ def test_no_copy_of_a_dead_letter_stays_after_an_edited_retry_or_a_removal(start
         control.broker.publish([Outgoing(queue=dead, message=letter)])  # as after a crash
         assert len(queues.all_messages(control, dead)) == 2
         if is_retried:
-            replays.retry(control, errors(flow), Payload(b"7"), named=True)
+            retrying.retry(control, errors(flow), Payload(b"7"), named=True)
             flow.resume()
         else:
             remove(flow)

@@ -8,7 +8,7 @@ import yaml
 from flowctl import LocalFlow
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import calls, replays
+from flowctl.services.calls import calls, failed_calls, replays, retrying
 from tests.unit.client.local_recipes import waiting, write
 
 CODE = """
@@ -49,7 +49,7 @@ def start(tmp_path, monkeypatch):
 def repair(flow, monkeypatch):
     monkeypatch.setenv("REPAIRED", "1")
     control = flow._control
-    replays.retry(control, replays.failures(control, replays.Choice()))
+    retrying.retry(control, failed_calls.failures(control, failed_calls.Choice()))
     flow.resume()
 
 

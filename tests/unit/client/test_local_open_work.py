@@ -15,7 +15,7 @@ from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.cluster.retention import Age
 from flowctl.model.networks.waits import Delay
 from flowctl.services import deletions
-from flowctl.services.calls import canvases, replays
+from flowctl.services.calls import canvases, failed_calls, replays
 from flowctl.services.calls.calls import CancelledKey
 from flowctl.services.networks import undo
 from flowctl.services.queues import queues
@@ -236,7 +236,9 @@ def test_the_keys_of_a_removed_join_are_free_if_it_used_its_values_up(
     flow.load(write(tmp_path, code, {"bill": {"task": "ratio", "join": join}}, []))
     send_with_key(flow, "p.bill", "a", b"0", "a")
     send_with_key(flow, "p.bill", "b", b"4", "b")
-    removed_failures.remove(flow._control, replays.failures(flow._control, replays.Choice()))
+    removed_failures.remove(
+        flow._control, failed_calls.failures(flow._control, failed_calls.Choice())
+    )
     send_with_key(flow, "p.bill", "a", b"2", "a")
     send_with_key(flow, "p.bill", "b", b"4", "b")
     flow.failures()

@@ -16,7 +16,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.inputs import as_json
 from flowctl.model.calls.tags import tags_text
 from flowctl.model.calls.values import Value
-from flowctl.services.calls import replays
+from flowctl.services.calls import repeating
 
 SIZES = (1_000, 100_000, 1_500_000)
 """An input in the record of its failure, one only in its message, and a stored one."""
@@ -134,7 +134,7 @@ def outline(value: Any) -> Any:
 
 
 def recorded_input(flow: LocalFlow, call: Call) -> Any:
-    return value_of(Value(as_json(replays.read_input(flow._control, call))), flow._control)
+    return value_of(Value(as_json(repeating.read_input(flow._control, call))), flow._control)
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from flowctl.errors import Refused
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.states import Desired
 from flowctl.output.render.calls.traces import trace_text
-from flowctl.services.calls import calls, replays
+from flowctl.services.calls import calls, replays, retrying
 from flowctl.services.cluster import socket_pauses
 from flowctl.services.networks import network_edits
 from flowctl.services.queues import queues, unrun_calls
@@ -92,7 +92,7 @@ def charges_after_return(flow, tmp_path):
 def test_a_run_that_can_continue_is_not_repeated(flow, shop, tmp_path):
     control, first = flow._control, stopped_run(flow, shop)
     with pytest.raises(Refused, match=r"stopped at its step tasks\.total") as refusal:
-        replays.retry(control, [first], named=True)
+        retrying.retry(control, [first], named=True)
     assert "flowctl queue move shop.tasks.total" in refusal.value.remedy
     assert f"flowctl cancel --run {first.id}" in refusal.value.remedy
     with pytest.raises(Refused, match="stopped at its step"):

@@ -16,7 +16,7 @@ from flowctl.model.networks.limits import Scale
 from flowctl.recipe.changes.diff import diff
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.leader.snapshot import SnapshotReader
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading, recipes
 from schedulerd.fleet import extensions
 from schedulerd.fleet.autoscale import Autoscaler
 from schedulerd.fleet.planner import Planner
@@ -222,7 +222,9 @@ def test_with_a_slow_extension_all_processors_get_their_turn(site, clock, monkey
 
 
 def plan(control, **values):
-    return recipes.plan(control, recipes.from_values({"network": "shop", **values}, "shop.yaml"))
+    return recipes.plan(
+        control, recipe_reading.from_values({"network": "shop", **values}, "shop.yaml")
+    )
 
 
 def with_scale(**scale):

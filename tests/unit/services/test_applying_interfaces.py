@@ -13,7 +13,7 @@ from flowctl.broker.base import QueueSpec
 from flowctl.client import Flow
 from flowctl.recipe.editing import draft as drafted
 from flowctl.services.editing import drafts
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading, recipes
 from flowctl.tui.app import CockpitOptions
 from tests import screen, stores
 from tests.command import Command
@@ -92,7 +92,7 @@ def cockpit_edit(home: Home, file: Path) -> str:
 
 
 def cockpit_draft(home: Home, file: Path) -> str:
-    control, (recipe,) = home.control.for_user("cockpit"), recipes.read(str(file))
+    control, (recipe,) = home.control.for_user("cockpit"), recipe_reading.read(str(file))
     draft = drafted.begin(*recipes.present(control, "shop"))
     planned = drafts.plan(control, drafts.edit(draft, "edit", lambda _spec: recipe.spec))
     return "\n".join((*planned.warnings, drafts.apply(control, planned)))
@@ -109,6 +109,9 @@ def test_all_interfaces_apply_alike(
     file.write_text(RECIPE)
     _, revision = recipes.present(home.control, "shop")
     output = interface(home, file)
-    assert recipes.present(home.control, "shop") == (recipes.read(str(file))[0].spec, revision + 1)
+    assert recipes.present(home.control, "shop") == (
+        recipe_reading.read(str(file))[0].spec,
+        revision + 1,
+    )
     assert "parse imports yaml" in output
     assert f"1 message left in {QUEUE}: flowctl queue move" in output

@@ -8,7 +8,7 @@ from flowctl.errors import NotFound
 from flowctl.model.calls.messages import Failure
 from flowctl.model.ids import RunId
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import replays
+from flowctl.services.calls import failed_calls, retry_checks, retrying
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.runs import removed_failures
@@ -28,11 +28,11 @@ def test_only_calls_of_removed_sockets_are_left_out(control: Control) -> None:
         )
     apply(control.store, shop(processors=shop().processors[:1], plugs=()))
 
-    found = replays.failures(control, replays.Choice())
+    found = failed_calls.failures(control, failed_calls.Choice())
     with pytest.raises(NotFound):
-        replays.retry(control, found)
-    kept, gone = replays.by_removed_socket(control, found)
+        retrying.retry(control, found)
+    kept, gone = retry_checks.by_removed_socket(control, found)
     assert (ids(kept), ids(gone)) == (["kept"], ["gone"])
     assert removed_failures.remove(control, gone) == 1
     assert queues.peek(control, dead) == []
-    assert ids(replays.failures(control, replays.Choice())) == ["kept"]
+    assert ids(failed_calls.failures(control, failed_calls.Choice())) == ["kept"]

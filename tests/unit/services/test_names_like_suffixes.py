@@ -10,7 +10,7 @@ from flowctl.model.addresses import is_dead, is_trash, live_queue, trashed_queue
 from flowctl.model.networks.flow import PlugSpec
 from flowctl.model.networks.name_history import covers
 from flowctl.services.control import Control
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading
 from flowctl.services.queues import queues
 from flowctl.state.requests.message_spool import MessageSpool
 from tests import stores
@@ -63,6 +63,6 @@ def test_a_plan_warns_of_a_plug_whose_queue_is_ambiguous(
     keys: dict[str, str], mistaken_for: str
 ) -> None:
     spec = stores.shop(processors=PROCESSORS, plugs=(PlugSpec(source="links.find", **keys),))
-    warnings = [text for text in recipes.warnings(spec) if "a different `name`" in text]
+    warnings = [text for text in recipe_reading.warnings(spec) if "a different `name`" in text]
     assert len(warnings) == bool(mistaken_for)
     assert all(mistaken_for in text for text in warnings)

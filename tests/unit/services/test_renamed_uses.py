@@ -12,7 +12,7 @@ from flowctl.model.networks.flow import NetworkSpec, PlugSpec
 from flowctl.services import change_log
 from flowctl.services.cluster import locks
 from flowctl.services.control import Control
-from flowctl.services.networks import recipes, renaming, undo, versions
+from flowctl.services.networks import recipe_reading, recipes, renaming, undo, versions
 from flowctl.services.queues import queues
 from tests.stores import apply, outgoing, processor, shop
 
@@ -27,7 +27,10 @@ def me(control: Control) -> Control:
     billing = processor("price", "total", "tax")
     apply(control.store, NetworkSpec(name="billing", processors=(billing,)))
     apply(control.store, shop(plugs=(LINK, BACK)))
-    recipes.apply(control, recipes.plan(control, recipes.from_values(recipes.document(CANVAS), "")))
+    recipes.apply(
+        control,
+        recipes.plan(control, recipe_reading.from_values(recipe_reading.document(CANVAS), "")),
+    )
     return control.for_user("cli", "flowctl test")
 
 

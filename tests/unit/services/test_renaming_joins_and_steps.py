@@ -12,7 +12,7 @@ from flowctl.recipe.load.parse import parse
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.editing import copies
-from flowctl.services.networks import recipes, renamed_queues, renaming
+from flowctl.services.networks import recipe_reading, recipes, renamed_queues, renaming
 from tests.stores import apply, call, message, processor, shop
 
 CANVAS = """\
@@ -79,13 +79,17 @@ def canvas(me: Control, network: str) -> str:
 
 
 def test_steps_with_the_name_of_their_own_network_follow(me: Control) -> None:
-    recipes.apply(me, recipes.plan(me, recipes.from_values(recipes.document(CANVAS), "shop")))
+    recipes.apply(
+        me, recipes.plan(me, recipe_reading.from_values(recipe_reading.document(CANVAS), "shop"))
+    )
     assert "shop/price.total" in canvas(me, "shop")
     copies.copy_network(me, "shop", "test")
     assert ("shop/" in canvas(me, "test"), "price.total" in canvas(me, "test")) == (False, True)
     renaming.rename_network(me, "shop", "market")
     assert ("shop/" in canvas(me, "market"), "price.total" in canvas(me, "market")) == (False, True)
-    recipes.apply(me, recipes.plan(me, recipes.from_values(recipes.document(CANVAS), "shop")))
+    recipes.apply(
+        me, recipes.plan(me, recipe_reading.from_values(recipe_reading.document(CANVAS), "shop"))
+    )
     renaming.rename_processor(me, "shop/price", "cost")
     assert "cost.total" in canvas(me, "shop")
     assert "price" not in canvas(me, "shop")

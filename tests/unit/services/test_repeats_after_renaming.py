@@ -7,7 +7,7 @@ import pytest
 from flowctl.model.calls.messages import Failure, Payload
 from flowctl.model.ids import RunId
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import replays
+from flowctl.services.calls import failed_calls, replays, retrying
 from flowctl.services.control import Control
 from flowctl.services.networks import renaming
 from flowctl.services.queues import queues
@@ -45,8 +45,8 @@ def test_failures_from_before_a_renaming_are_retried_with_the_others(me: Control
     renaming.rename_processor(me, "shop/store", "depot")
     renaming.rename_network(me, "shop", "market")
     fail(me, "c", "depot.save", "market")
-    found = replays.failures(me, replays.Choice())
-    assert len(replays.retry(me, found)) == 3
+    found = failed_calls.failures(me, failed_calls.Choice())
+    assert len(retrying.retry(me, found)) == 3
     assert sorted(waiting_ids(me, "market.depot.save")) == ["a", "c"]
     assert waiting_ids(me, "market.parse.rows") == ["b"]
     assert waiting_ids(me, "market.depot.save.dead") == []
@@ -61,10 +61,13 @@ def test_a_processor_that_took_the_name_gets_only_its_own_failures(me: Control) 
     repeat = replays.replay(me, "old", Payload(body=b"1"))
     assert waiting_ids(me, "shop.depot.save") == [repeat.id]
     assert waiting_ids(me, "shop.store.save") == []
-    assert removed_failures.remove(me, replays.failures(me, replays.Choice(names=("old",)))) == 1
+    assert (
+        removed_failures.remove(me, failed_calls.failures(me, failed_calls.Choice(names=("old",))))
+        == 1
+    )
     assert (waiting_ids(me, "shop.depot.save.dead"), waiting_ids(me, "shop.store.save.dead")) == (
         [],
         ["new"],
     )
-    (repeat,) = replays.retry(me, replays.failures(me, replays.Choice()))
+    (repeat,) = retrying.retry(me, failed_calls.failures(me, failed_calls.Choice()))
     assert (repeat.id, waiting_ids(me, "shop.store.save")) == ("new", ["new"])

@@ -20,12 +20,12 @@ from flowctl.model.networks.flow import Join, PlugSpec
 from flowctl.model.states import CallStatus
 from flowctl.output.render.calls.replay_plans import plan_text
 from flowctl.portable.tasks.derived_ids import sent_id
-from flowctl.services.calls import publishing, replays
+from flowctl.services.calls import failed_calls, publishing, replays
 from flowctl.services.control import Control
 from flowctl.services.networks import renaming
 from flowctl.services.queues import queues
 from flowctl.services.records.call_selectors import selecting
-from flowctl.services.runs import replay_plans
+from flowctl.services.runs import replay_plans, replay_sending
 from tests.stores import NOON, apply, call, message, shop
 
 FAILED = {"status": CallStatus.FAILED, "failure": Failure(type="KeyError", message="pot")}
@@ -81,7 +81,7 @@ def test_a_repeated_or_interrupted_replay_runs_each_call_once(control: Control) 
     record(control, "handled", **FAILED)
     planned = plan(control)
     for _ in range(2):  # as after a kill before the events were written
-        replay_plans.carry_out(control, planned)
+        replay_sending.carry_out(control, planned)
     sent = queues.all_messages(control, "shop.parse.rows")
     assert {(item.id, item.run_id, item.body, item.keyed) for item in sent} == {
         (repeat_id("a"), repeat_id("a"), b'"a"', True),
@@ -114,7 +114,7 @@ def test_a_failed_call_returns_from_its_dead_letter(control: Control) -> None:
     queues.ensure(control, ["shop.parse.rows.dead"])
     letter = message("a", run_id="a", reason="KeyError: pot")
     control.broker.publish([Outgoing(queue="shop.parse.rows.dead", message=letter)])
-    assert [found.id for found in replay_plans.carry_out(control, plan(control))] == ["a"]
+    assert [found.id for found in replay_sending.carry_out(control, plan(control))] == ["a"]
     assert queues.all_messages(control, "shop.parse.rows.dead") == []
     assert plan(control).skipped == {Skip.UNFINISHED: ["a"]}
 
@@ -141,7 +141,7 @@ def test_a_join_by_run_gets_its_other_values_again(control: Control) -> None:
     joined_run(control, Join(by_run=True))
     planned = plan(control)
     assert ([*planned.reached], planned.joins) == (["shop/store.save", "shop/out.send"], {})
-    (repeat,) = replay_plans.carry_out(control, planned)
+    (repeat,) = replay_sending.carry_out(control, planned)
     (value,) = queues.all_messages(control, planned.join_values["a"][0].plug.queue)
     assert (value.run_id, value.argument, value.body) == (repeat.run_id, "b", b"[2]")
 
@@ -173,7 +173,7 @@ def test_a_tag_repeats_its_run_from_the_beginning_once(control: Control) -> None
     record(control, "a1", "a", parent="a", socket="store.save")
     record(control, "b")
     control.store.tags.add([("a", "order", "4711", "", "shop", "parse.rows", "a")], NOON)
-    (repeat,) = replay_plans.carry_out(control, plan(control, "", "4711"))
+    (repeat,) = replay_sending.carry_out(control, plan(control, "", "4711"))
     record(control, repeat.id, replays="a")
     again = plan(control, "", "order=4711")
     assert (again.runs, chosen(again)) == (2, [])
@@ -192,7 +192,7 @@ def test_a_replay_that_is_interrupted_after_a_send_has_its_tags(
 
     monkeypatch.setattr(publishing, "publish", interrupted)
     with pytest.raises(KeyboardInterrupt):
-        replay_plans.carry_out(control, plan(control))
+        replay_sending.carry_out(control, plan(control))
     assert control.store.tags.of_run(repeat_id("a"), 10) == [Tag("order", "4711")]
 
 
@@ -214,7 +214,7 @@ def test_a_version_has_its_calls_after_a_renaming(control: Control) -> None:
     renaming.rename_network(control, "shop", "mall")
     for name in ("shop/parse@7", "mall/read@7", "read@7", "mall@7"):
         assert chosen(plan(control, name)) == ["a"]
-    replay_plans.carry_out(control, plan(control))
+    replay_sending.carry_out(control, plan(control))
     assert len(queues.all_messages(control, "mall.read.rows")) == 1
 
 
@@ -231,7 +231,7 @@ def test_a_version_without_calls_names_those_with_some(control: Control) -> None
 def test_dead_letters_without_a_record_have_no_version(control: Control) -> None:
     queues.ensure(control, ["shop.parse.rows.dead"])
     control.broker.publish([Outgoing(queue="shop.parse.rows.dead", message=message("a"))])
-    every = replays.Choice()
-    assert len(replays.unrecorded(control, every)) == 1
+    every = failed_calls.Choice()
+    assert len(failed_calls.unrecorded(control, every)) == 1
     for which in (CallFilter(version=7), CallFilter(tags=("4711",))):
-        assert replays.unrecorded(control, replace(every, filter=which)) == []
+        assert failed_calls.unrecorded(control, replace(every, filter=which)) == []

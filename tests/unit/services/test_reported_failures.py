@@ -18,10 +18,10 @@ from flowctl.model.calls.messages import INCOMPLETE, Failure, Outgoing, Payload
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.placement import Create
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import replays
-from flowctl.services.calls.replays import Choice
+from flowctl.services.calls import failed_calls, retrying
+from flowctl.services.calls.failed_calls import Choice
 from flowctl.services.control import Control
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading, recipes
 from flowctl.services.queues import queues
 from flowctl.services.runs import removed_failures
 from tests import stores
@@ -69,14 +69,14 @@ class Shop:
         self._run(Outgoing(queue=f"shop.{socket}", message=message))
 
     def retry(self, calls: list[Call], edited: Payload | None = None) -> None:
-        for repeat in replays.retry(self.control, calls, edited):
+        for repeat in retrying.retry(self.control, calls, edited):
             queue = f"shop.{repeat.old.socket}"
             (message,) = queues.peek(self.control, queue)
             self.control.broker.remove(queue, message.id)
             self._run(Outgoing(queue=queue, message=message))
 
     def failed(self, socket: str = "") -> list[Call]:
-        return replays.failures(self.control, Choice(socket=socket))
+        return failed_calls.failures(self.control, Choice(socket=socket))
 
     def _run(self, sent: Outgoing) -> None:
         message, traffic, now = sent.message, self.control.store.traffic, self.control.clock.now()
@@ -101,7 +101,9 @@ class Shop:
 
 
 def apply(control: Control, text: str) -> None:
-    recipes.apply(control, recipes.plan(control, recipes.parse_recipe(text, "recipe", Path())))
+    recipes.apply(
+        control, recipes.plan(control, recipe_reading.parse_recipe(text, "recipe", Path()))
+    )
 
 
 @pytest.fixture
@@ -133,15 +135,15 @@ def test_a_step_without_its_dead_letter_continues_its_canvas(shop: Shop) -> None
 def test_a_canvas_is_not_started_again_after_its_failed_step_was_deleted(shop: Shop) -> None:
     shop.send("outer.start")
     removed_failures.remove(shop.control, shop.failed("p.mail"))
-    assert replays.retry(shop.control, shop.failed()) == []
+    assert retrying.retry(shop.control, shop.failed()) == []
     with pytest.raises(Refused, match="no failed step"):
-        replays.retry(shop.control, shop.failed("outer.start"), named=True)
+        retrying.retry(shop.control, shop.failed("outer.start"), named=True)
 
 
 def test_an_edited_input_needs_the_step(shop: Shop) -> None:
     shop.send("outer.start")
     with pytest.raises(Refused, match=r"only reports the failure of p\.mail"):
-        replays.retry(shop.control, shop.failed("outer.start"), Payload(body=b"2"), named=True)
+        retrying.retry(shop.control, shop.failed("outer.start"), Payload(body=b"2"), named=True)
 
 
 def test_a_canvas_that_could_not_use_its_input_starts_again(shop: Shop) -> None:
@@ -156,9 +158,9 @@ def test_an_incomplete_gather_is_skipped_or_refused(shop: Shop) -> None:
         "g", socket="p.log", status=CallStatus.FAILED, failure=failure, result=None
     )
     shop.control.store.traffic.recorder.commit([gather])
-    assert replays.retry(shop.control, shop.failed()) == []
+    assert retrying.retry(shop.control, shop.failed()) == []
     with pytest.raises(Refused, match="a value is missing"):
-        replays.retry(shop.control, shop.failed(), named=True)
+        retrying.retry(shop.control, shop.failed(), named=True)
 
 
 def test_an_answer_fills_the_argument_that_no_plug_of_any_network_fills(shop: Shop) -> None:

@@ -20,7 +20,15 @@ from flowctl.output.render.networks.changes import plan_text
 from flowctl.services.calls import schedules
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
-from flowctl.services.networks import applying, network_edits, network_requests, recipes, versions
+from flowctl.services.networks import (
+    applying,
+    network_edits,
+    network_requests,
+    recipe_reading,
+    recipes,
+    saved_plans,
+    versions,
+)
 from flowctl.services.networks.recipes import Plan
 from tests import stores
 from tests.repositories import Repository
@@ -40,7 +48,7 @@ def repository(tmp_path: Path) -> Repository:
 
 def plan(control: Control, values: dict[str, Any], **top: Any) -> Plan:
     text = json.dumps({"network": "n", "processors": {"p": values}, **top})
-    return applying.plan(control, [recipes.parse_recipe(text, "n.yaml", Path("/"))])[0]
+    return applying.plan(control, [recipe_reading.parse_recipe(text, "n.yaml", Path("/"))])[0]
 
 
 def apply(control: Control, values: dict[str, Any], **top: Any) -> Plan:
@@ -85,12 +93,12 @@ def test_a_version_fixes_the_commit(
 
 
 def test_a_saved_plan_and_an_export_keep_their_commit(me: Control, repository: Repository) -> None:
-    saved = recipes.save([plan(me, git(repository))])
+    saved = saved_plans.save([plan(me, git(repository))])
     repository.commit()
     applying.carry_out(me, applying.reload(me, saved, "n.plan"))
     assert spec(me).source.commit == repository.first
     (again,) = applying.plan(
-        me, [recipes.parse_recipe(recipes.export(me, "n"), "n.yaml", Path("/"))]
+        me, [recipe_reading.parse_recipe(recipes.export(me, "n"), "n.yaml", Path("/"))]
     )
     assert again.changes.is_empty
     assert "remove `commit` to follow it" in again.warnings[0]

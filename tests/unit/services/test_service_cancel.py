@@ -23,7 +23,7 @@ from flowctl.services.calls import (
     cancellations,
     confirmations,
     queued,
-    replays,
+    retrying,
     run_summaries,
 )
 from flowctl.services.control import Control, open_control
@@ -78,7 +78,7 @@ def test_a_failure_of_a_cancelled_run_is_replayed_not_retried(control: Control) 
     control.store.traffic.recorder.commit([failed])
     cancellations.request_run(control, "bad")
     with pytest.raises(Refused, match="bad or its run was cancelled") as caught:
-        replays.retry(control, [failed.call])
+        retrying.retry(control, [failed.call])
     assert "flowctl replay bad" in caught.value.remedy
 
 

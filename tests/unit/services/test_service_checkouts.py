@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.model.networks.commit import Checkout
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading
 from flowctl.services.networks.checkouts import with_checkout
 from tests.command import Command
 from tests.repositories import Repository
@@ -34,8 +34,8 @@ def repository(tmp_path: Path) -> Repository:
     return Repository(project.parent)
 
 
-def read(root: Path) -> recipes.Recipe:
-    return with_checkout(recipes.read(str(root / "app" / "shop.yaml"))[0])
+def read(root: Path) -> recipe_reading.Recipe:
+    return with_checkout(recipe_reading.read(str(root / "app" / "shop.yaml"))[0])
 
 
 def checkout_of(root: Path) -> Checkout:

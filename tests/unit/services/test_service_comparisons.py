@@ -17,7 +17,7 @@ from flowctl.model.local_run import SocketInputs
 from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control
 from flowctl.services.local import local
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading, recipes
 from tests import stores
 from tests.command import Command
 
@@ -85,7 +85,7 @@ def record(control: Control, recipe: str) -> None:
         )
         for name, values in INPUTS.items()
     ]
-    local.execute(control, recipes.read(recipe)[0], given)
+    local.execute(control, recipe_reading.read(recipe)[0], given)
 
 
 def counts(socket: dict[str, Any]) -> dict[str, int]:
@@ -186,7 +186,7 @@ def lines(n):
 
 def test_nothing_to_try_is_no_success(control: Control, flowctl: Command, tmp_path: Path) -> None:
     recipe = write(tmp_path, {"code": CODE})
-    recipes.apply(control, recipes.plan(control, recipes.read(recipe)[0]))
+    recipes.apply(control, recipes.plan(control, recipe_reading.read(recipe)[0]))
     assert flowctl("plan", recipe, "--against", "24h").code == exit_codes.OK
     write(tmp_path, {"code": CODE + "RATE = 2\n"})
     done = flowctl("plan", recipe, "--against", "24h", "--exit-code")
@@ -232,7 +232,7 @@ def test_a_returned_composition_is_compared_in_steps(
         return str(tmp_path / "shop.yaml")
 
     given = SocketInputs(socket="tasks.split", payloads=(calls.json_payload("3"),))
-    local.execute(control, recipes.read(version(COMPOSING))[0], [given])
+    local.execute(control, recipe_reading.read(version(COMPOSING))[0], [given])
     changed = (
         COMPOSING.replace("range(n))", 'range(1, n + 1), on_failure="keep")')
         .replace("| merge)", '| merge.options(delay="5s")).catch(undo)')

@@ -20,7 +20,7 @@ from flowctl.errors import BuildFailed, InvalidInput, RecipeError, Refused
 from flowctl.features.editor.rules.form import Setting, with_settings
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.services.control import Control
-from flowctl.services.networks import applying, python_flows, recipes
+from flowctl.services.networks import applying, python_flows, recipe_reading, recipes
 from tests.projects import write
 from tests.stores import beat
 from tests.unit.agentd.test_environments import assignment
@@ -130,7 +130,7 @@ def test_queues_tasks_and_variables_are_found(
     for part in ("the route of dynamic", "a-b and a.b", "tasks get "):
         assert any(part in warning for warning in plan.warnings)
 
-    export = recipes.read("-", stdin=recipes.export(control, "my-shop").encode())
+    export = recipe_reading.read("-", stdin=recipes.export(control, "my-shop").encode())
     assert applying.plan(control, export)[0].changes.is_empty
     monkeypatch.delenv("shop_database")
     with pytest.raises(Refused, match="have shop_database from an earlier apply"):
@@ -258,7 +258,7 @@ def test_tasks_in_their_directory_run_on_the_interpreter_of_the_import(
     (work,) = control.store.fleet.assignments_of([deployment])
     python = build(work, settings=control.settings).python
     assert python == str(project / ".venv/bin/python")
-    export = recipes.read("-", stdin=recipes.export(control, "tasks").encode())
+    export = recipe_reading.read("-", stdin=recipes.export(control, "tasks").encode())
     assert export[0].spec.processors[0].python == python
 
     with pytest.raises(BuildFailed, match=f'source "{python}" is not allowed'):
@@ -322,11 +322,13 @@ def test_a_form_may_name_an_application(project: Path, control: Control) -> None
     text = (
         "network: n\nprocessors: {own: {source: {project: ., module: tasks}, sockets: {add: add}}}"
     )
-    applying.carry_out(control, applying.plan(control, recipes.read("-", stdin=text.encode())))
+    applying.carry_out(
+        control, applying.plan(control, recipe_reading.read("-", stdin=text.encode()))
+    )
     setting = Setting(("processors", "own", "source", "celery"), "tasks")
     edited = with_settings(control.store.flows.spec("n"), [setting])
     (processor,) = recipes.plan(
-        control, recipes.Recipe(spec=edited, source="")
+        control, recipe_reading.Recipe(spec=edited, source="")
     ).recipe.spec.processors
     assert (processor.name, processor.sockets[-1].task) == ("celery", "tasks.add")
 

@@ -21,7 +21,7 @@ from flowctl.model.states import DeploymentStatus, WorkerStatus
 from flowctl.services.control import Control, open_control
 from flowctl.services.logs import remote_logs
 from flowctl.services.logs.logs import Filter
-from flowctl.services.networks import applying, edited_files, recipes
+from flowctl.services.networks import applying, edited_files, recipe_reading, recipes
 from tests import stores
 from tests.cluster import until
 
@@ -91,7 +91,7 @@ def spec(control: Control, tmp_path: Path) -> NetworkSpec:
 
 
 def plan(control: Control, spec: NetworkSpec) -> recipes.Plan:
-    recipe = recipes.Recipe(spec=control.store.flows.spec(spec.name), source="")
+    recipe = recipe_reading.Recipe(spec=control.store.flows.spec(spec.name), source="")
     return applying.plan(control, [recipe])[0]
 
 

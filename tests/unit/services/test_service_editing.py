@@ -15,7 +15,7 @@ from flowctl.services import deletions
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.editing import editing
-from flowctl.services.networks import network_edits, recipes, undo
+from flowctl.services.networks import network_edits, recipe_reading, recipes, undo
 from flowctl.services.queues import queues
 from tests import screen, stores
 
@@ -60,7 +60,7 @@ def test_a_plug_is_edited_within_its_network_and_messages_are_counted(control: C
 def test_a_socket_of_a_canvas_cannot_be_deleted(control: Control, socket: str) -> None:
     named = {"work": {"source": {"code": "def do(x): ..."}, "sockets": {"do": {}}}}
     named["both"] = {"type": "pipeline", "steps": ["work.do", "work.do"]}
-    recipe = recipes.from_values({"network": "mill", "processors": named}, "mill")
+    recipe = recipe_reading.from_values({"network": "mill", "processors": named}, "mill")
     recipes.apply(control, recipes.plan(control, recipe))
     with pytest.raises(Refused, match=f"socket {socket} cannot be deleted: each pipeline has it"):
         deletions.prepare(control, "socket", f"mill/{socket}")

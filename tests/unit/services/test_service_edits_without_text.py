@@ -9,7 +9,7 @@ from msgspec import structs
 from flowctl.errors import RecipeError
 from flowctl.services.control import Control
 from flowctl.services.editing import editing
-from flowctl.services.networks import network_edits, recipes, undo
+from flowctl.services.networks import network_edits, recipe_reading, recipes, undo
 from tests import stores
 
 
@@ -31,7 +31,7 @@ def test_edits_and_their_undo_use_no_yaml(
             network_edits.edit(person, "shop", wrong)
         undo.undo(person)
         wider = structs.replace(stores.shop(), strategy="EFFICIENT")
-        recipes.apply(person, recipes.plan(person, recipes.from_spec(wider)))
+        recipes.apply(person, recipes.plan(person, recipe_reading.from_spec(wider)))
         with pytest.raises(AssertionError):
             editing.draft(person, "network", "shop")  # a person edits text
     assert control.store.flows.spec("shop") == wider

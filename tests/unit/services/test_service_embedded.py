@@ -29,6 +29,7 @@ from flowctl.services.networks import (
     embedded_recipes,
     network_edits,
     networks,
+    recipe_reading,
     recipes,
     sockets,
     undo,
@@ -54,7 +55,7 @@ plugs: [mail.order -> pay.charge, pay.charge -> mail.receipt]
 
 
 def apply(control: Control, text: str) -> None:
-    recipe = recipes.parse_recipe(text, "recipe", Path())
+    recipe = recipe_reading.parse_recipe(text, "recipe", Path())
     recipes.apply(control, recipes.plan(control, recipe))
 
 
@@ -116,7 +117,7 @@ def test_copies_are_scaled_one_by_one(control: Control) -> None:
     )
     assert pay.spec.concurrency == 4
     # The recipe has not changed, so applying it changes nothing.
-    assert recipes.plan(control, recipes.parse_recipe(SHOP, "", Path())).changes.is_empty
+    assert recipes.plan(control, recipe_reading.parse_recipe(SHOP, "", Path())).changes.is_empty
 
 
 def test_undo_and_restore_bring_back_the_copies(control: Control) -> None:
@@ -252,21 +253,23 @@ def test_graphs_show_one_card(control: Control) -> None:
 
 def test_problems_name_the_line(control: Control) -> None:
     text = SHOP.replace("mail.order -> pay.charge", "mail.order -> pay.chrge")
-    wrong = recipes.parse_recipe(text, "shop.yaml", Path())
+    wrong = recipe_reading.parse_recipe(text, "shop.yaml", Path())
     with pytest.raises(RecipeError) as caught:
         embedded_recipes.check(control, [wrong])
     (problem,) = caught.value.problems
     assert problem.line == 5
     assert 'no open socket "chrge"' in problem.message
     # A recipe that is applied together with it counts.
-    wider = recipes.parse_recipe(BILLING.replace("refund: f", "chrge: f"), "billing.yaml", Path())
+    wider = recipe_reading.parse_recipe(
+        BILLING.replace("refund: f", "chrge: f"), "billing.yaml", Path()
+    )
     embedded_recipes.check(control, [wider, wrong])
 
 
 def test_a_folder_is_applied_in_the_order_that_networks_need(control: Control) -> None:
     bank = f"network: bank\nprocessors: {{vault: {CODE % 'take: f'}}}\n"
     store = "network: attic\nprocessors: {bank: {network: bank}}\n"
-    found = [recipes.parse_recipe(text, "", Path()) for text in (store, bank)]
+    found = [recipe_reading.parse_recipe(text, "", Path()) for text in (store, bank)]
     plans = applying.by_dependency(applying.plan(control, found))
     assert [plan.changes.network for plan in plans] == ["bank", "attic"]
 
@@ -284,7 +287,7 @@ def test_a_private_run_contains_the_network(control: Control, tmp_path: Path) ->
     given = [SocketInputs(socket="pay.charge", payloads=(Payload(body=b"1"),))]
 
     def names(source: str) -> list[str]:
-        recipe = recipes.parse_recipe(SHOP, source, tmp_path)
+        recipe = recipe_reading.parse_recipe(SHOP, source, tmp_path)
         found, feeds = embedded_recipes.whole(recipe, given, lambda: nullcontext(control))
         assert [feed.socket for feed in feeds] == ["pay-till.charge"]
         assert not any(item.network or item.original for item in found.spec.processors)

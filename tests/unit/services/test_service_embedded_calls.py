@@ -17,7 +17,7 @@ from flowctl.services.calls import calls, cancellations, canvases, outcomes, que
 from flowctl.services.calls.replies import PendingCall, Requester
 from flowctl.services.calls.results import RecordedCall, recorded_outcome
 from flowctl.services.control import Control
-from flowctl.services.networks import recipes, sockets
+from flowctl.services.networks import recipe_reading, recipes, sockets
 from tests.stores import finished_commit, outgoing
 
 CODE = "source: {code: 'def f(n): return n'}"
@@ -38,7 +38,9 @@ plugs: [order.take -> vat.find]
 
 
 def apply(control: Control, text: str) -> None:
-    recipes.apply(control, recipes.plan(control, recipes.parse_recipe(text, "recipe", Path())))
+    recipes.apply(
+        control, recipes.plan(control, recipe_reading.parse_recipe(text, "recipe", Path()))
+    )
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.editing import copies
 from flowctl.services.local import run_recipe
-from flowctl.services.networks import plugs, recipes, renaming, sockets, undo
+from flowctl.services.networks import plugs, recipe_reading, recipes, renaming, sockets, undo
 from flowctl.services.queues import queues
 from tests.stores import NOON, apply, processor, shop
 
@@ -38,7 +38,7 @@ def control(control: Control) -> Control:
 def link(control: Control, plug: PlugSpec) -> None:
     spec = control.store.flows.spec("shop")
     desired = structs.replace(spec, plugs=(*spec.plugs, plug))
-    recipes.apply(control, recipes.plan(control, recipes.Recipe(spec=desired, source="")))
+    recipes.apply(control, recipes.plan(control, recipe_reading.Recipe(spec=desired, source="")))
 
 
 def limited_control(control: Control, role: Role, *networks: str) -> Control:
@@ -60,7 +60,7 @@ def test_a_plug_needs_rights_in_both_networks(control: Control, plug: PlugSpec) 
 def test_undo_needs_rights_in_both_networks(control: Control) -> None:
     acting = control.for_user("cli", "flowctl apply")
     link(acting, BACK)
-    without = recipes.Recipe(spec=shop(plugs=()), source="")
+    without = recipe_reading.Recipe(spec=shop(plugs=()), source="")
     recipes.apply(acting, recipes.plan(acting, without))
     removal, _ = change_log.history(acting)
     with pytest.raises(Denied, match="in network billing"):

@@ -16,8 +16,8 @@ from flowctl.output.presenters import kinds
 from flowctl.output.presenters.selection import Selection
 from flowctl.output.render.basics.table import Table
 from flowctl.services import change_log
-from flowctl.services.calls import replays
-from flowctl.services.calls.replays import Choice
+from flowctl.services.calls import failed_calls
+from flowctl.services.calls.failed_calls import Choice
 from flowctl.services.control import Control
 from flowctl.services.records import call_pages
 from tests.stores import NOON, finished_commit
@@ -108,7 +108,7 @@ def test_failures_are_read_to_the_end(control: Control) -> None:
     record(control, 200, 200 + COUNT, status=CallStatus.FAILED, failure=failure)
     record(control, 300, 302, status=CallStatus.FAILED, failure=Failure(type="Other", message="x"))
     found: list[str] = []
-    for number, some in enumerate(replays.failure_pages(control, Choice(type="KeyError"))):
+    for number, some in enumerate(failed_calls.failure_pages(control, Choice(type="KeyError"))):
         found += [call.id for call in some]
         record(control, 400 + number, 401 + number, status=CallStatus.FAILED, failure=failure)
     assert found == [f"c{n}" for n in reversed(range(200, 200 + COUNT))]

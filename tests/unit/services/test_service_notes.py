@@ -12,7 +12,7 @@ from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.editing import copies, editing, library
-from flowctl.services.networks import recipes, renaming, undo, versions
+from flowctl.services.networks import recipe_reading, recipes, renaming, undo, versions
 
 RECIPE = """\
 # Sells tea.
@@ -49,7 +49,7 @@ def me(control: Control) -> Control:
 
 
 def apply(control: Control, text: str, source: str = "") -> None:
-    recipe = recipes.parse_recipe(text, source, Path.cwd())
+    recipe = recipe_reading.parse_recipe(text, source, Path.cwd())
     recipes.apply(control, recipes.plan(control, recipe))
 
 
@@ -57,7 +57,7 @@ def test_an_export_is_the_recipe(me: Control) -> None:
     assert recipes.export(me, "shop") == RECIPE
     (network,) = me.store.flows.networks()
     assert (network.recipe, network.description) == ("shop.yaml", "Sells tea in the old town.")
-    again = recipes.plan(me, recipes.parse_recipe(RECIPE, "", Path.cwd()))
+    again = recipes.plan(me, recipe_reading.parse_recipe(RECIPE, "", Path.cwd()))
     assert again.changes.is_empty
 
 
@@ -81,7 +81,7 @@ def test_comments_make_no_version(me: Control) -> None:
     """As after an upgrade: the network was applied by a release that stored none."""
     me.store.flows.comment("shop", ())
     before, count = me.store.flows.network("shop"), len(change_log.history(me, "shop"))
-    planned = recipes.plan(me, recipes.parse_recipe(RECIPE, "", Path.cwd()))
+    planned = recipes.plan(me, recipe_reading.parse_recipe(RECIPE, "", Path.cwd()))
     assert planned.changes.is_empty
     recipes.apply(me, planned)
     assert me.store.flows.network("shop") == before

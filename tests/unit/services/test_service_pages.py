@@ -12,7 +12,15 @@ from flowctl.recipe.editing.draft_edits import renamed_live
 from flowctl.recipe.load.dump import dump
 from flowctl.recipe.load.parse import parse
 from flowctl.services.control import Control
-from flowctl.services.networks import applying, network_edits, pages, recipes, renaming, undo
+from flowctl.services.networks import (
+    applying,
+    network_edits,
+    pages,
+    recipe_reading,
+    recipes,
+    renaming,
+    undo,
+)
 
 SHOP = """
 network: shop
@@ -34,7 +42,7 @@ CALLS = Pin(chart="calls")
 
 
 def apply(control: Control, text: str) -> recipes.Plan:
-    (planned,) = applying.plan(control, [recipes.parse_recipe(text, "shop.yaml", Path("/"))])
+    (planned,) = applying.plan(control, [recipe_reading.parse_recipe(text, "shop.yaml", Path("/"))])
     recipes.apply(control, planned)
     return planned
 

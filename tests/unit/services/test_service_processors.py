@@ -11,7 +11,7 @@ from flowctl.model.networks.flow import DeploymentSpec
 from flowctl.model.networks.limits import Scale
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading, recipes
 from tests.stores import apply, processor, shop
 
 
@@ -42,4 +42,4 @@ def test_concurrency_invalid_in_a_recipe_is_rejected(
 def test_within_its_bounds_a_processor_is_scaled(control: Control) -> None:
     assert processors.scale(control, "parse", "+3").spec.concurrency == 4
     assert processors.scale(control, "store", "5").spec.concurrency == 5
-    assert recipes.parse_recipe(recipes.export(control, "shop"), "", Path.cwd())
+    assert recipe_reading.parse_recipe(recipes.export(control, "shop"), "", Path.cwd())

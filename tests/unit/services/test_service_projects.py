@@ -25,7 +25,16 @@ from flowctl.model.networks import snapshots
 from flowctl.output.render.networks.changes import plan_text
 from flowctl.services.control import Control
 from flowctl.services.editing import copies
-from flowctl.services.networks import applying, python_flows, recipes, renaming, undo, versions
+from flowctl.services.networks import (
+    applying,
+    python_flows,
+    recipe_reading,
+    recipes,
+    renaming,
+    saved_plans,
+    undo,
+    versions,
+)
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.records import retention
 from flowctl.services.sources import env_files
@@ -49,7 +58,7 @@ def project(tmp_path: Path) -> Path:
 def plan(control: Control, folder: Path, keys: dict[str, Any] | None = None, **top: Any) -> Plan:
     values = {"source": {"project": ".", "module": "shop.tasks"}, "sockets": {"f": "f"}}
     text = json.dumps({"network": "n", "processors": {"p": values | (keys or {})}, **top})
-    return applying.plan(control, [recipes.parse_recipe(text, "n.yaml", folder)])[0]
+    return applying.plan(control, [recipe_reading.parse_recipe(text, "n.yaml", folder)])[0]
 
 
 def apply(control: Control, folder: Path, keys: dict[str, Any] | None = None, **top: Any) -> Plan:
@@ -106,7 +115,9 @@ def test_versions_exports_and_copies_keep_their_code(me: Control, project: Path)
     versions.restore(me, "n@2")
     assert code(me) == "def f(): return 2\n"
     copies.copy_network(me, "n", "copy")
-    applying.carry_out(me, applying.plan(me, [recipes.parse_recipe(exported, "e.yaml", Path("/"))]))
+    applying.carry_out(
+        me, applying.plan(me, [recipe_reading.parse_recipe(exported, "e.yaml", Path("/"))])
+    )
     renaming.rename_network(me, "n", "renamed")
     shutil.rmtree(me.settings.paths.cache)
     assert (code(me, "renamed"), code(me, "copy")) == ("def f(): return 1\n", "def f(): return 2\n")
@@ -115,7 +126,7 @@ def test_versions_exports_and_copies_keep_their_code(me: Control, project: Path)
 
 
 def test_a_saved_plan_uploads_only_the_files_that_were_planned(me: Control, project: Path) -> None:
-    saved = recipes.save([plan(me, project)])
+    saved = saved_plans.save([plan(me, project)])
     write(project, {"README": "other"})
     with pytest.raises(Refused, match="is not the content of"):
         applying.reload(me, saved, "plan")
@@ -252,7 +263,7 @@ def test_values_of_an_env_file_reach_only_executors(me: Control, project: Path) 
     ]
     dumped: list[bytes] = []
     me.store.dumps.dump(dumped.append)
-    shown = (dumped, first, second, recipes.save([first, second]), recipes.export(me, "n"))
+    shown = (dumped, first, second, saved_plans.save([first, second]), recipes.export(me, "n"))
     assert "hunter" not in repr(shown)
     (project / ".env").unlink()
     assert "stored values stay in use" in plan(me, project, keys, **top).warnings[0]

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import InvalidInput, RecipeError
-from flowctl.services.networks import python_flows, recipes
+from flowctl.services.networks import python_flows, recipe_reading
 
 SHOP = """
 from flowctl.authoring import network, plug, processor, socket
@@ -45,12 +45,12 @@ def here(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def test_python_flow_round_trips_through_its_text(here: Path) -> None:
     write(here, "authored_plain", "cpus=2, timeout='30s', rate='5/s', retry={'max': 3}")
     found = python_flows.load("authored_plain:Shop")
-    (here / "shop.yaml").write_text(recipes.text(found))
-    assert recipes.read("shop.yaml")[0].spec == found.spec
+    (here / "shop.yaml").write_text(recipe_reading.text(found))
+    assert recipe_reading.read("shop.yaml")[0].spec == found.spec
     price, store = found.spec.processors
     assert (price.concurrency, price.timeout, price.retry.max) == (2, 30.0, 3)
     assert store.source.path == str(here)
-    assert recipes.from_spec(found.spec).spec == found.spec
+    assert recipe_reading.from_spec(found.spec).spec == found.spec
 
 
 def test_errors_have_the_recipe_path_and_no_line(here: Path) -> None:

@@ -20,7 +20,7 @@ from flowctl.services import change_log
 from flowctl.services.calls import schedules
 from flowctl.services.cluster import fleet, health, processors
 from flowctl.services.control import Control
-from flowctl.services.networks import applying, network_edits, recipes
+from flowctl.services.networks import applying, network_edits, recipe_reading
 from flowctl.services.queues import queues
 from tests import stores
 
@@ -244,7 +244,7 @@ def test_a_wait_lasts_while_more_calls_run_than_the_concurrency_allows(control: 
 def test_a_release_that_cannot_start_names_the_version_to_restore(control: Control) -> None:
     def release(description: str, *, wait: bool) -> None:
         spec = replace(stores.shop(), description=description)
-        plans = applying.plan(control, [recipes.Recipe(spec=spec, source="shop.yaml")])
+        plans = applying.plan(control, [recipe_reading.Recipe(spec=spec, source="shop.yaml")])
         applying.carry_out(control, plans, wait=wait, timeout=9)
 
     release("good", wait=False)

@@ -10,7 +10,7 @@ from flowctl.errors import Refused
 from flowctl.model.calls.messages import Payload
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
-from flowctl.services.networks import networks, recipes, sockets
+from flowctl.services.networks import networks, recipe_reading, recipes, sockets
 from flowctl.services.queues import queues
 
 CODE = "{source: {code: 'def f(n): return n'}, sockets: {do: f}}"
@@ -24,7 +24,7 @@ USERS = {
 def test_a_refused_purge_leaves_the_messages(control: Control, reason: str) -> None:
     billing = f"network: billing\nprocessors: {{till: {CODE}}}\n"
     for text in (billing, f"network: shop\n{USERS[reason]}\n"):
-        recipes.apply(control, recipes.plan(control, recipes.parse_recipe(text, "", Path())))
+        recipes.apply(control, recipes.plan(control, recipe_reading.parse_recipe(text, "", Path())))
     target = sockets.find(control, "billing/till.do")
     calls.send(control, target, [Payload(body=b"1")] * 3)
     with pytest.raises(Refused, match=reason):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec
 from flowctl.services.control import Control
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading, recipes
 from flowctl.services.queues import queues
 from tests.stores import apply, outgoing, processor, shop
 
@@ -24,5 +24,5 @@ def test_messages_follow_when_many_plugs_are_new(control: Control) -> None:
     apply(control.store, network("old", 0))
     queues.ensure(control, ["shop.old"])
     control.broker.publish([outgoing("a", "shop.old")])
-    recipes.apply(control, recipes.plan(control, recipes.from_spec(network("new", MANY))))
+    recipes.apply(control, recipes.plan(control, recipe_reading.from_spec(network("new", MANY))))
     assert [message.id for message in queues.peek(control, "shop.new")] == ["a"]

@@ -18,8 +18,14 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
 from flowctl.services import waiting
-from flowctl.services.calls import cancellations, replays
-from flowctl.services.calls.replays import Choice
+from flowctl.services.calls import (
+    cancellations,
+    failed_calls,
+    letter_lookup,
+    retry_checks,
+    retrying,
+)
+from flowctl.services.calls.failed_calls import Choice
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.records import call_pages
@@ -40,7 +46,7 @@ def failed_commit(name: str, **fields: Any) -> Finished:
 
 
 def ids(control: Control, which: Choice) -> list[str]:
-    return sorted(call.id for call in replays.failures(control, which))
+    return sorted(call.id for call in failed_calls.failures(control, which))
 
 
 def test_call_replayed_within_its_run_is_no_longer_pending(control: Control) -> None:
@@ -62,22 +68,22 @@ def test_call_replayed_within_its_run_is_no_longer_pending(control: Control) -> 
 def test_failures_of_cancelled_runs_are_distinguished(control: Control) -> None:
     control.store.traffic.recorder.commit([failed_commit("a1"), failed_commit("b1")])
     cancellations.request_run(control, "a1")
-    found = replays.failures(control, Choice())
-    rest, ended = replays.by_cancelled_run(control, found)
+    found = failed_calls.failures(control, Choice())
+    rest, ended = retry_checks.by_cancelled_run(control, found)
     assert ([call.id for call in rest], [call.id for call in ended]) == (["b1"], ["a1"])
 
 
 def test_a_call_that_failed_before_its_cancellation_is_not_retried(control: Control) -> None:
     control.store.traffic.cancels.cancel(CallId("a1"))
     control.store.traffic.recorder.commit([failed_commit("a1"), failed_commit("b1")])
-    rest, ended = replays.by_cancelled_run(control, replays.failures(control, Choice()))
+    rest, ended = retry_checks.by_cancelled_run(control, failed_calls.failures(control, Choice()))
     assert ([call.id for call in rest], [call.id for call in ended]) == (["b1"], ["a1"])
 
 
 def test_a_call_that_is_named_twice_runs_once(control: Control) -> None:
     control.store.traffic.recorder.commit([failed_commit("a1", socket="store.save")])
-    found = replays.failures(control, Choice(names=("a1", "a1")))
-    (repeat,) = replays.retry(control, found, Payload(body=b"1"))
+    found = failed_calls.failures(control, Choice(names=("a1", "a1")))
+    (repeat,) = retrying.retry(control, found, Payload(body=b"1"))
     assert [message.id for message in queues.peek(control, "shop.store.save")] == [repeat.id]
 
 
@@ -116,7 +122,7 @@ def test_dead_letters_of_deleted_failures_are_removed_in_queue_order(
         return remove(queue, message_id)
 
     monkeypatch.setattr(control.broker, "remove", record_removal)
-    chosen = replays.failures(control, Choice(names=("a0", "a1", "a2")))
+    chosen = failed_calls.failures(control, Choice(names=("a0", "a1", "a2")))
     assert removed_failures.remove(control, chosen) == 3
     assert gone == ["a2", "a0", "a1"]
     assert [message.id for message in queues.peek(control, dead)] == ["a3"]
@@ -135,7 +141,7 @@ def fail_without_publishing(control: Control) -> Outgoing:
 
 
 @pytest.mark.parametrize(
-    ("act", "queued"), [(replays.retry, ["a1"]), (removed_failures.remove, [])]
+    ("act", "queued"), [(retrying.retry, ["a1"]), (removed_failures.remove, [])]
 )
 def test_a_dead_letter_that_is_on_its_way_is_awaited(
     control: Control, monkeypatch: pytest.MonkeyPatch, act: Any, queued: list[str]
@@ -147,7 +153,7 @@ def test_a_dead_letter_that_is_on_its_way_is_awaited(
         control.store.traffic.outbox.mark_sent([letter])
 
     monkeypatch.setattr(waiting, "until", partial(until, on_change=publish))
-    act(control, replays.failures(control, Choice()))
+    act(control, failed_calls.failures(control, Choice()))
     assert control.store.traffic.outbox.unsent_owners([DEAD]) == {}
     assert queues.peek(control, DEAD) == []
     assert [message.id for message in queues.peek(control, "shop.store.save")] == queued
@@ -157,13 +163,35 @@ def test_a_dead_letter_that_does_not_arrive_is_not_replaced_by_a_new_call(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     letter = fail_without_publishing(control)
-    monkeypatch.setattr(replays, "LETTER_TIMEOUT", 0.01)
-    found = replays.failures(control, Choice())
+    monkeypatch.setattr(letter_lookup, "LETTER_TIMEOUT", 0.01)
+    found = failed_calls.failures(control, Choice())
     with pytest.raises(TimedOut, match="the dead letter of a1 has not reached its queue"):
-        replays.retry(control, found, Payload(body=b"1"))
+        retrying.retry(control, found, Payload(body=b"1"))
     assert queues.peek(control, "shop.store.save") == []
     control.broker.publish([letter])  # its worker died before it could clear the outbox
-    assert [repeat.id for repeat in replays.retry(control, found)] == ["a1"]
+    assert [repeat.id for repeat in retrying.retry(control, found)] == ["a1"]
+
+
+@pytest.mark.parametrize(
+    "act", [partial(retrying.retry, edited=Payload(body=b"1")), removed_failures.remove]
+)
+def test_one_reading_of_the_dead_letters_finds_all_copies(
+    control: Control, monkeypatch: pytest.MonkeyPatch, act: Any
+) -> None:
+    letter = fail_without_publishing(control)
+    control.broker.publish([letter])
+    control.broker.publish([letter])
+    control.store.traffic.outbox.mark_sent([letter])
+    failed = failed_calls.failures(control, Choice())
+    readings, read = [], queues.all_messages
+    monkeypatch.setattr(
+        queues, "all_messages", lambda *args: readings.append(args[1]) or read(*args)
+    )
+    assert len(queues.peek(control, DEAD)) == 2
+    readings.clear()
+    act(control, failed)
+    assert readings == [DEAD]
+    assert queues.peek(control, DEAD) == []
 
 
 def test_dead_letters_without_records_are_selected_retried_and_removed(control: Control) -> None:
@@ -182,9 +210,9 @@ def test_dead_letters_without_records_are_selected_retried_and_removed(control: 
         (Choice(filter=CallFilter(since=later)), []),
         (Choice(processor="price"), []),
     ):
-        assert [call.id for call in replays.unrecorded(control, which)] == expected
-    first, second = replays.unrecorded(control, Choice())
-    assert (replays.retry(control, [first])[0].id, removed_failures.remove(control, [second])) == (
+        assert [call.id for call in failed_calls.unrecorded(control, which)] == expected
+    first, second = failed_calls.unrecorded(control, Choice())
+    assert (retrying.retry(control, [first])[0].id, removed_failures.remove(control, [second])) == (
         "a1",
         1,
     )
@@ -196,18 +224,20 @@ def test_a_failure_without_its_input_does_not_stop_the_retry_of_others(control: 
     kept, lost = (failed_commit(name, socket="store.save") for name in ("a1", "b1"))
     kept.given = keep(Value(b"1" * 100_000))
     control.store.traffic.recorder.commit([kept, lost])
-    chosen, notes = replays.retriable(control, replays.failures(control, Choice()))
+    chosen, notes = retry_checks.retriable(control, failed_calls.failures(control, Choice()))
     assert notes == [
         "1 call without a recorded input skipped: flowctl errors retry b1 --input JSON"
     ]
-    replays.retry(control, chosen)
+    retrying.retry(control, chosen)
     assert [len(sent.body) for sent in queues.peek(control, "shop.store.save")] == [100_000]
 
 
 def retried_failure(control):
     """Return the ID of the queued retry of a failure without a dead letter."""
     control.store.traffic.recorder.commit([failed_commit("a1", socket="store.save")])
-    (repeat,) = replays.retry(control, replays.failures(control, Choice()), Payload(body=b"1"))
+    (repeat,) = retrying.retry(
+        control, failed_calls.failures(control, Choice()), Payload(body=b"1")
+    )
     return repeat.id
 
 
@@ -224,23 +254,23 @@ def test_the_removal_of_a_failed_retry_does_not_revive_its_failure(control):
         retried_failure(control), socket="store.save", run_id=RunId("a1"), replays="a1"
     )
     control.store.traffic.recorder.commit([retry])
-    assert removed_failures.remove(control, replays.failures(control, Choice())) == 1
+    assert removed_failures.remove(control, failed_calls.failures(control, Choice())) == 1
     assert ids(control, Choice()) == []
 
 
 def test_a_failure_is_retried_once_by_commands_that_have_selected_it_together(control):
     control.store.traffic.recorder.commit([failed_commit("a1", socket="store.save")])
-    selected = replays.failures(control, Choice())
-    assert len(replays.retry(control, selected, Payload(body=b"1"))) == 1
-    assert replays.retry(control, selected, Payload(body=b"1")) == []
+    selected = failed_calls.failures(control, Choice())
+    assert len(retrying.retry(control, selected, Payload(body=b"1"))) == 1
+    assert retrying.retry(control, selected, Payload(body=b"1")) == []
     with pytest.raises(Refused, match="already retried"):
-        replays.retry(control, selected, Payload(body=b"1"), named=True)
+        retrying.retry(control, selected, Payload(body=b"1"), named=True)
     (sent,) = queues.peek(control, "shop.store.save")
     assert sent.keyed
 
 
 def test_a_failure_that_another_command_has_reopened_is_not_sent_as_a_new_call(control):
     control.store.traffic.recorder.commit([failed_commit("a1", socket="store.save")])
-    selected = replays.failures(control, Choice())
+    selected = failed_calls.failures(control, Choice())
     control.store.traffic.retries.reopen(["a1"])
-    assert replays.retry(control, selected, Payload(body=b"1")) == []
+    assert retrying.retry(control, selected, Payload(body=b"1")) == []

@@ -20,7 +20,7 @@ from flowctl.services.calls import calls
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
 from flowctl.services.logs import logs
-from flowctl.services.networks import networks, recipes, sockets, undo
+from flowctl.services.networks import networks, recipe_reading, recipes, sockets, undo
 from flowctl.services.queues import queues, trash
 from flowctl.services.records import call_changes
 from flowctl.tui.core.background_reads import FeedReading, Link
@@ -86,7 +86,9 @@ def test_a_token_changes_only_its_networks(control: Control) -> None:
     with pytest.raises(NotFound):
         processors.request(limited, "mail/parse", Desired.PAUSED)
     for act in (
-        lambda: recipes.apply(limited, recipes.plan(limited, recipes.from_spec(shop(name="new")))),
+        lambda: recipes.apply(
+            limited, recipes.plan(limited, recipe_reading.from_spec(shop(name="new")))
+        ),
         lambda: tokens.add(limited, "other", Role.ADMIN),
         lambda: tokens.add(limited, "other", Role.VIEWER, ["shop"]),
         lambda: fleet.request_agent(limited, "host", Desired.STOPPED),

@@ -16,7 +16,7 @@ from flowctl.model.calls.tags import Tag
 from flowctl.model.ids import RunId, alone, new_id
 from flowctl.model.states import CallStatus
 from flowctl.planning import tagged_calls
-from flowctl.services.calls import cancellations, replays
+from flowctl.services.calls import cancellations, replays, retrying
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control
 from flowctl.services.runs import found_runs, removed_failures, tagged_cancellations
@@ -187,7 +187,7 @@ def test_a_replay_has_only_the_tags_of_its_own_order(me: Control) -> None:
 def test_a_queued_retry_is_cancelled_also_after_errors_rm(me: Control) -> None:
     run, ids = nightly(me, reminder(11), reminder(12))
     failed = fail(me, run, ids[0])
-    (retry,) = replays.retry(me, [failed], Payload(b"1"))
+    (retry,) = retrying.retry(me, [failed], Payload(b"1"))
     removed_failures.remove(me, [failed])
     tagged_cancellations.cancel(me, ("order=11",), only_tagged=True)
     assert dropped(me, run, [retry.id, ids[1]]) == {alone(retry.id)}
@@ -195,7 +195,7 @@ def test_a_queued_retry_is_cancelled_also_after_errors_rm(me: Control) -> None:
 
 def test_a_run_with_a_queued_retry_has_not_ended(me: Control) -> None:
     run, ids = nightly(me, reminder(11))
-    (retry,) = replays.retry(me, [fail(me, run, ids[0])], Payload(b"1"))
+    (retry,) = retrying.retry(me, [fail(me, run, ids[0])], Payload(b"1"))
     progress = RunProgress(me, run)
     assert progress.check().sentence == "1 call not started"
     (found,) = found_runs.find(me, ("order=11",))
@@ -235,8 +235,8 @@ def test_the_key_of_a_removed_failure_can_be_used_again_and_again(me: Control) -
 
 def test_a_retry_with_a_hidden_link_is_warned_of(me: Control) -> None:
     run, ids = nightly(me, reminder(0), reminder(0))
-    (plain,) = replays.retry(me, [fail(me, run, ids[0])], Payload(b'"/approve"'))
-    (hidden,) = replays.retry(me, [fail(me, run, ids[1])], Payload(b'"/approve/fca_***"'))
+    (plain,) = retrying.retry(me, [fail(me, run, ids[0])], Payload(b'"/approve"'))
+    (hidden,) = retrying.retry(me, [fail(me, run, ids[1])], Payload(b'"/approve/fca_***"'))
     assert plain.notes == []
     assert "got one that does not work" in hidden.notes[0]
 
@@ -244,7 +244,7 @@ def test_a_retry_with_a_hidden_link_is_warned_of(me: Control) -> None:
 def test_a_key_is_free_once_the_failed_retry_of_its_call_is_removed(me: Control) -> None:
     run, (call,) = nightly(me, reminder(0, "r-11"))
     first = fail(me, run, call)
-    (retry,) = replays.retry(me, [first], Payload(b"1"))
+    (retry,) = retrying.retry(me, [first], Payload(b"1"))
     removed_failures.remove(me, [first])
     assert nightly(me, reminder(0, "r-11"))[1] == []
     removed_failures.remove(me, [fail(me, run, retry.id, replays=call)])

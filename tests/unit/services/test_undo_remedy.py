@@ -11,7 +11,7 @@ from flowctl.errors import Refused
 from flowctl.model.calls.messages import Payload
 from flowctl.services import change_log
 from flowctl.services.calls import calls
-from flowctl.services.networks import recipes, sockets, undo
+from flowctl.services.networks import recipe_reading, recipes, sockets, undo
 from tests import screen
 
 
@@ -20,7 +20,7 @@ def test_an_undo_that_is_refused_names_the_command_that_does_it(
 ) -> None:
     with screen.home(tmp_path / "home") as home:
         acting = home.control.for_user("cli", "flowctl apply")
-        recipe = recipes.from_values(screen.shop(), "test")
+        recipe = recipe_reading.from_values(screen.shop(), "test")
         recipes.apply(acting, recipes.plan(acting, recipe))
         target = sockets.find(acting, "shop/parse.do")
         calls.send(acting, target, [Payload(body=b"1")])

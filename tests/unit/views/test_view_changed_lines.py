@@ -4,7 +4,7 @@ from typing import Any
 
 from flowctl.output.render.networks.changes import changed_lines, diff_text, plan_text
 from flowctl.recipe.changes.diff import Changes, diff
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading
 
 CODE = "def total(order):\n    return 100 / order\n"
 
@@ -12,7 +12,9 @@ CODE = "def total(order):\n    return 100 / order\n"
 def change(**keys: Any) -> Changes:
     before = {"source": {"code": CODE}, "sockets": {"total": "total"}}
     old, new = (
-        recipes.from_values({"version": 1, "network": "shop", "processors": {"price": item}}, "")
+        recipe_reading.from_values(
+            {"version": 1, "network": "shop", "processors": {"price": item}}, ""
+        )
         for item in (before, before | keys)
     )
     return diff(old.spec, new.spec)

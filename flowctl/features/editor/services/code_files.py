@@ -8,13 +8,13 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import Source
 from flowctl.recipe.load.tasks import text_of
 from flowctl.services.control import Control
-from flowctl.services.networks import applying, recipes
+from flowctl.services.networks import applying, recipe_reading, recipes
 from flowctl.services.networks.recipe_files import FileChange
 
 
 def read(source: Source) -> FileChange | None:
     """Return the file of a module without changes; None if it is not on this machine."""
-    text_and_path = text_of(source, recipes.source_text)
+    text_and_path = text_of(source, recipe_reading.source_text)
     if not text_and_path:
         return None
     text = text_and_path[0]
@@ -43,7 +43,7 @@ def save(control: Control, network: str, change: FileChange) -> str:
         return saved
     spec = recipes.present(control, network)[0]
     # Planning the stored recipe finds the edited files. If it finds more, nothing is applied.
-    (planned,) = applying.plan(control, [recipes.Recipe(spec=spec, source="")])
+    (planned,) = applying.plan(control, [recipe_reading.Recipe(spec=spec, source="")])
     edited = tuple(step for step in planned.changes.changes if step.edited)
     if not edited or edited != planned.changes.changes:
         return f"{saved}; workers load it when they start, if their host has this file"

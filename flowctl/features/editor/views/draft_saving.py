@@ -11,9 +11,9 @@ from flowctl.errors import FlowError, InvalidInput
 from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.networks.changes import with_tone
 from flowctl.recipe.editing.draft import Draft
-from flowctl.services.networks import recipe_files, recipes
+from flowctl.services.networks import recipe_files, recipe_reading
 from flowctl.services.networks.recipe_files import DIFFS, FileChange
-from flowctl.services.networks.recipes import Recipe
+from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.tui.core import saving
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.prompt import Question
@@ -56,7 +56,7 @@ def _save(screen: PartScreen, draft: Draft, place: str) -> None:
     elif _exists(place):
         _change(screen, recipe_files.plan_change(draft, place))
     else:
-        file = saving.save(place, recipes.text(Recipe(spec=draft.spec, source="")))
+        file = saving.save(place, recipe_reading.text(Recipe(spec=draft.spec, source="")))
         screen.show_message(f"saved: {file}", Tone.GOOD)
 
 

@@ -17,7 +17,7 @@ from flowctl.output.render.basics.lines import Line, Span, line
 from flowctl.output.render.basics.tones import Tone
 from flowctl.recipe.load.arguments import function_of, join_arguments
 from flowctl.services.control import Control
-from flowctl.services.networks import embedded_recipes, recipes
+from flowctl.services.networks import embedded_recipes, recipe_reading
 from flowctl.tui.commands.helping import Option, filter_options
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.screen_protocols import PartScreen
@@ -82,7 +82,7 @@ class PlugMenu:
         Raises:
             Refused: there are none.
         """
-        read = None if self._screen.cockpit.is_remote else recipes.source_text
+        read = None if self._screen.cockpit.is_remote else recipe_reading.source_text
         ends = PlugEnds(spec, networks.get)
         plugs = sorted(
             dict.fromkeys(

@@ -38,7 +38,7 @@ from flowctl.services.local import trials
 from flowctl.services.local.run_recipe import NULL
 from flowctl.services.local.trials import KnownInput
 from flowctl.services.networks import embedded_recipes
-from flowctl.services.networks.recipes import Recipe
+from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.tui.commands.helping import Option
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.panels import Chooser, TextSheet

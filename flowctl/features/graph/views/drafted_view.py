@@ -27,7 +27,7 @@ from flowctl.output.render.basics.tones import Tone
 from flowctl.recipe.editing.draft import Draft
 from flowctl.recipe.load.arguments import unfed_arguments
 from flowctl.services.editing import drafts
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading
 from flowctl.tui.core.bars import hints_within
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.targets import Target
@@ -288,6 +288,6 @@ def _warnings(draft: Draft) -> dict[Item, Span]:
     """Return a mark for each card of a draft with arguments that no plug fills."""
     return {
         Item(name): Span(f"! needs {', '.join(missing)}", Tone.WARN)
-        for socket, missing in unfed_arguments(draft.spec, recipes.source_text).items()
+        for socket, missing in unfed_arguments(draft.spec, recipe_reading.source_text).items()
         for name in (socket, processor_of(SocketName(socket)))
     }

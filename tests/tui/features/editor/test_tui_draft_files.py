@@ -8,7 +8,7 @@ import pytest
 
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.services.cluster import processors
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading, recipes
 from tests.editors import confirm_draft
 from tests.screen import Home, Screen
 from tests.tui.test_tui_network_editor import open_graph, view
@@ -27,7 +27,7 @@ processors:
 def test_the_draft_is_saved_in_the_file_of_the_network(home: Home, tmp_path: Path) -> None:
     file = tmp_path / "sales.yaml"
     file.write_text(RECIPE)
-    (recipe,) = recipes.read(str(file))
+    (recipe,) = recipe_reading.read(str(file))
     recipes.apply(home.control, recipes.plan(home.control, recipe))
 
     async def play(shown: Screen) -> None:

@@ -11,7 +11,7 @@ from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.views.graph import Graph
 from flowctl.model.networks.flow import Join
 from flowctl.services.cluster import processors
-from flowctl.services.networks import recipes
+from flowctl.services.networks import recipe_reading, recipes
 from flowctl.services.queues import queues
 from tests import screen as screens
 from tests import stores
@@ -134,7 +134,7 @@ def test_names_stay_readable_in_a_draft_of_many_levels(home: Home) -> None:
         await shown.press("E")
         editor = shown.main_screen.network_editor
         spec = home.control.store.flows.spec("shop")
-        desired = recipes.from_values(screens.shop(names), "test").spec
+        desired = recipe_reading.from_values(screens.shop(names), "test").spec
         assert spec != desired
         editor.edit("shop", "add the others", lambda _spec: desired)
         await shown.until_shows("draft: 4 processors, 4 plugs added")

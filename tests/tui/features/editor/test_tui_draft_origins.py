@@ -8,7 +8,7 @@ import pytest
 
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.services.cluster import processors
-from flowctl.services.networks import recipes, versions
+from flowctl.services.networks import recipe_reading, recipes, versions
 from tests.editors import confirm_draft, save_in_editor
 from tests.screen import Home, Screen, shop
 from tests.tui.test_tui_network_editor import open_graph, view
@@ -27,7 +27,7 @@ def managed(home: Home, tmp_path: Path) -> Home:
     """A cluster with the network `sales` of the file `sales.yaml`."""
     file = tmp_path / "sales.yaml"
     file.write_text(RECIPE)
-    (recipe,) = recipes.read(str(file))
+    (recipe,) = recipe_reading.read(str(file))
     recipes.apply(home.control, recipes.plan(home.control, recipe))
     return home
 

@@ -1,0 +1,199 @@
+"""Selects the failed calls that `flowctl errors` lists, retries or gives up."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from itertools import islice
+
+from msgspec import Struct, structs
+
+from flowctl.errors import (
+    Denied,
+    NotFound,
+    Refused,
+    Unavailable,
+)
+from flowctl.model.addresses import (
+    dead_queue,
+)
+from flowctl.model.calls.call_columns import call_of
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.messages import (
+    Failure,
+    Message,
+)
+from flowctl.model.calls.runs import RunState, RunStatus
+from flowctl.model.networks.flow import Socket
+from flowctl.model.states import CallStatus
+from flowctl.services.calls import (
+    repeating,
+)
+from flowctl.services.control import Control
+from flowctl.services.networks import sockets
+from flowctl.services.object_names import scope
+from flowctl.services.queues import backlog, queues
+from flowctl.services.records import call_pages, tags
+
+_MIN_SEARCHED = 10_000
+"""The minimum number of failures that are searched for those without a retry."""
+_MOST_RUNS = 100_000
+
+
+class Choice(Struct, frozen=True, kw_only=True):
+    """A selection of failures; empty means any."""
+
+    names: tuple[str, ...] = ()
+    """IDs of calls, or their first characters."""
+    processor: str = ""
+    socket: str = ""
+    type: str = ""
+    """The name of the exception."""
+    filter: CallFilter = CallFilter()
+    repeated: bool = False
+    """Whether to include failures that were already retried in their run."""
+
+
+def failures(control: Control, which: Choice) -> list[Call]:
+    """Return the selected failed calls, newest first, at most `limit`.
+
+    Raises:
+        NotFound: there is no call with this ID.
+        Refused: a call that was named did not fail.
+    """
+    if which.names:
+        return [_require_failed(control, name) for name in which.names]
+    limit = which.filter.limit
+    failed: list[Call] = []
+    most_pages = -(-max(limit, _MIN_SEARCHED) // call_pages.ROWS)  # rounded up
+    for page in islice(failure_pages(control, which), most_pages):
+        failed += page
+        if len(failed) >= limit:
+            break
+    return failed[:limit]
+
+
+def failure_pages(control: Control, which: Choice) -> Iterator[list[Call]]:
+    """Yield all failed calls of a selection without IDs in pages, newest first."""
+    which = _with_full_name(control, which)
+    call_filter = structs.replace(
+        which.filter,
+        network=which.filter.network or scope(control),
+        processor=which.processor,
+        socket=which.socket,
+        status=(CallStatus.FAILED,),
+        text=which.type,
+    )
+    for page in call_pages.pages(control, call_filter):
+        matching = [call for call in page if not which.type or _failure_type(call) == which.type]
+        yield matching if which.repeated else not_retried(control, matching)
+
+
+def _with_full_name(control: Control, which: Choice) -> Choice:
+    named = sockets.in_filter(control, structs.replace(which.filter, socket=which.socket))
+    call_filter = structs.replace(which.filter, network=named.network)
+    return structs.replace(which, socket=named.socket, filter=call_filter)
+
+
+def unrecorded(control: Control, which: Choice) -> list[Call]:
+    """Return failed calls for the selected dead letters that have no record, such as after `gc`.
+
+    Their time is that of their send; without one they count as old.
+    """
+    if which.names or which.filter.version:
+        return []
+    which = _with_full_name(control, which)
+    network = scope(control, which.filter.network)
+    by_queue = {
+        dead_queue(socket.queue): socket
+        for socket in control.store.flows.sockets(network, which.processor)
+        if which.socket in ("", socket.name)
+    }
+    since = which.filter.since
+    until = which.filter.until
+    failed = []
+    for dead, depth in backlog.due_depths(control, by_queue).items():
+        letters = queues.all_messages(control, dead) if depth.ready else []
+        ended = control.store.traffic.calls.ended_calls([letter.id for letter in letters])
+        recorded = {call.id for call in ended}
+        failed += [
+            _call_of_letter(by_queue[dead], letter)
+            for letter in letters
+            if letter.id not in recorded
+        ]
+    if which.filter.tags and failed:
+        runs = set(tags.runs(control, which.filter.tags, _MOST_RUNS))
+        failed = [call for call in failed if call.run_id in runs]
+    return [
+        call
+        for call in failed
+        if which.type in ("", _failure_type(call))
+        and not (since and (call.sent_at is None or call.sent_at < since))
+        and not (until and call.sent_at and call.sent_at >= until)
+    ]
+
+
+def _call_of_letter(socket: Socket, letter: Message) -> Call:
+    """Return the failed call that a dead letter without a record stands for."""
+    kind, _, text = letter.reason.partition(": ")
+    return call_of(
+        letter,
+        network=socket.network,
+        socket=socket.name,
+        status=CallStatus.FAILED,
+        worker="",
+        agent="",
+        outputs=0,
+        failure=Failure(type=kind, message=text),
+    )
+
+
+def not_retried(control: Control, calls: Sequence[Call]) -> list[Call]:
+    """Return those of these calls that were not retried in their run."""
+    retried = control.store.traffic.retries.find_retries(calls)
+    return [call for call in calls if call.id not in retried]
+
+
+def _failure_type(call: Call) -> str:
+    return call.failure.type if call.failure else ""
+
+
+def _require_failed(control: Control, name: str) -> Call:
+    call = control.store.traffic.calls.get(name)
+    if call.status is CallStatus.FAILED:
+        return call
+    state = control.store.traffic.runs.state(call.run_id)
+    raise Refused(
+        f"call {call.id} is {call.status}, it did not fail",
+        remedy=(state and interrupted_retry_advice(control, state))
+        or f"flowctl replay {call.id} runs it again as a new run",
+    )
+
+
+def interrupted_retries(control: Control, state: RunState) -> list[Call]:
+    """Return the calls of a run that a retry has reopened, but whose dead letters it has not sent.
+
+    An outage of the broker or the end of the command can separate these two steps.
+    """
+    traffic = control.store.traffic
+    queued = [calls.call for calls in state.waits if calls.status is RunStatus.QUEUED]
+    interrupted: list[Call] = []
+    for network, name in repeating.by_socket(control, traffic.calls.find(queued)):
+        with suppress(NotFound, Denied):  # the socket was removed, or its payloads are hidden
+            socket = control.store.flows.socket(name, network)
+            letters = queues.all_messages(control, dead_queue(socket.queue))
+            of_run = {letter.id: letter for letter in letters if letter.run_id == state.id}
+            reopened = traffic.retries.find_requeued(list(of_run))
+            interrupted += [
+                _call_of_letter(socket, of_run[id_]) for id_ in of_run if id_ in reopened
+            ]
+    return interrupted
+
+
+def interrupted_retry_advice(control: Control, state: RunState) -> str:
+    """Return how to complete the `interrupted_retries` of a run; empty if none is known."""
+    with suppress(Unavailable):
+        if interrupted_retries(control, state):
+            return f"a retry was interrupted; complete it: flowctl errors retry --run {state.id}"
+    return ""

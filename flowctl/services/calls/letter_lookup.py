@@ -1,0 +1,81 @@
+"""Finds the dead letters of failed calls."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence, Set
+from typing import NamedTuple
+
+from flowctl.model.addresses import (
+    QueueName,
+    dead_queue,
+    queue_of,
+)
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.messages import (
+    Message,
+)
+from flowctl.services import waiting
+from flowctl.services.calls import (
+    repeating,
+)
+from flowctl.services.control import Control
+from flowctl.services.queues import queues, stored_calls
+
+LETTER_TIMEOUT = 15.0
+"""Seconds to wait for a dead letter.
+
+If its worker has died, the scheduler publishes it after five seconds.
+"""
+_UNSENT_REMEDY = "try again when a scheduler runs: see flowctl status"
+
+
+def of_calls(control: Control, calls: Sequence[Call]) -> dict[str, Message]:
+    """Return the dead letters of these calls by ID; a call may have none."""
+    letters: dict[str, Message] = {}
+    for (network, name), group in repeating.by_socket(control, calls).items():
+        ids: set[str] = {call.id for call in group}
+        of_socket = read(control, dead_queue(queue_of(network, name)), ids).by_id
+        letters |= {id_: of_socket[id_] for id_ in ids & of_socket.keys()}
+    return letters
+
+
+class DeadLetters(NamedTuple):
+    """The dead letters of one socket."""
+
+    by_id: dict[str, Message]
+    """Oldest first."""
+    copies: Counter[str]
+    """By ID: after the crash of a worker, a dead letter may be published twice."""
+
+    def paired_with(self, calls: Sequence[Call]) -> list[tuple[Call, Message]]:
+        """Return the calls that have a letter, in the order in which a broker finds it fastest."""
+        calls_by_id: dict[str, Call] = {call.id: call for call in calls}
+        return [
+            (calls_by_id[id_], letter) for id_, letter in self.by_id.items() if id_ in calls_by_id
+        ]
+
+
+def read(control: Control, dead: QueueName, expected_ids: Set[str]) -> DeadLetters:
+    """Return all letters in a queue of dead letters.
+
+    A failure is recorded before its dead letter is published, so this waits for the expected
+    letters that are still in the outbox.
+
+    Raises:
+        TimedOut: an expected letter has not reached the queue.
+    """
+
+    def check() -> waiting.ConditionState:
+        unsent = late_ids & stored_calls.unsent_owners(control, [dead]).keys()
+        sentence = f"the dead letter of {min(unsent, default='')} has not reached its queue"
+        return waiting.ConditionState(not unsent, sentence, _UNSENT_REMEDY)
+
+    # First the outbox: a message that is not there any more is in the queue.
+    late_ids = expected_ids & stored_calls.unsent_owners(control, [dead]).keys()
+    letters = queues.all_messages(control, dead)
+    if late_ids := late_ids - {letter.id for letter in letters}:
+        waiting.until(check, control.clock, timeout=LETTER_TIMEOUT)
+        letters = queues.all_messages(control, dead)
+    by_id: dict[str, Message] = {letter.id: letter for letter in letters}
+    return DeadLetters(by_id, Counter(letter.id for letter in letters))

@@ -1,0 +1,189 @@
+"""Builds and sends the message that repeats a recorded call, for a replay or a retry."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec import Struct, structs
+
+from flowctl.base.text.approval_links import has_hidden_link
+from flowctl.errors import (
+    FlowError,
+    PublishFailed,
+    Refused,
+)
+from flowctl.model.addresses import (
+    NO_QUEUE,
+    QueueName,
+    SocketName,
+    has_socket,
+)
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.canvas import HANDLER
+from flowctl.model.calls.messages import (
+    Message,
+    Outgoing,
+    Payload,
+    SendOptions,
+)
+from flowctl.model.calls.pointers import Pointer
+from flowctl.model.calls.replay_plans import repeat_id
+from flowctl.model.calls.tickets import late_ticket
+from flowctl.model.calls.values import Value
+from flowctl.model.ids import CallId, RunId, derived_id, new_id
+from flowctl.model.networks.collectors import Collector
+from flowctl.model.networks.flow import Socket
+from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.services.calls import (
+    replaced_inputs,
+)
+from flowctl.services.control import Control
+from flowctl.services.networks import renamed_queues
+from flowctl.services.queues import backlog, queues
+
+_HIDDEN_LINK_WARNING = (
+    "warning: records lack the links of approvals, so a repeated call got one that does not work; "
+    "decide with `flowctl approve`, or in the cockpit"
+)
+
+
+class Repeat(Struct, frozen=True, kw_only=True):
+    """A replayed or retried call."""
+
+    old: Call
+    id: CallId
+    """The new call; the old one itself if its dead letter was sent back."""
+    run_id: RunId
+    ends_before: tuple[str, ...] = ()
+    """For a replay, the sockets of the gathers and joins around the call; they do not run again."""
+    is_step: bool = False
+    """For a replay, whether the call is a step of a composition or canvas, and now runs alone."""
+    has_hidden_link: bool = False
+    """Whether its input, from the record, lacks the secret part of the link of an approval."""
+
+    @property
+    def notes(self) -> list[str]:
+        """What the user may not expect."""
+        notes = [
+            f"{socket} does not run again: replay the call that its values descend from"
+            for socket in self.ends_before
+        ]
+        if self.is_step:
+            alone = f"{self.old.socket} runs alone, without the later steps of its composition"
+            if self.old.status is CallStatus.FAILED and not self.old.is_caught:
+                notes.append(
+                    f"{alone}; its run stays failed, and a retry or a replay of that run would "
+                    f"repeat this step: flowctl errors rm {self.old.id} gives the run up"
+                )
+            else:
+                notes.append(f"{alone}; to repeat all steps: flowctl replay {self.old.run_id}")
+        if self.old.status not in TERMINAL:
+            remedy = f"to end it: flowctl cancel --run {self.old.run_id}"
+            notes.append(f"call {self.old.id} has not ended, so both will run; {remedy}")
+        return [*notes, _HIDDEN_LINK_WARNING] if self.has_hidden_link else notes
+
+
+def read_input(control: Control, call: Call) -> Value:
+    """Return the input of a call.
+
+    Raises:
+        Refused: it is not recorded; the message tells why.
+    """
+    recorded = control.store.traffic.calls.input(call.id)
+    if recorded is not None:
+        return recorded
+    if control.store.traffic.calls.stand_in(call.id):
+        raise hidden_input(call)
+    if call.status is CallStatus.JOINED:
+        raise Refused(
+            f"the value of {call.id} was used by another call",
+            remedy=f"replay that call, which flowctl trace {call.id} shows",
+        )
+    if call.status not in TERMINAL:
+        raise Refused(f"call {call.id} is {call.status}", remedy="wait until it has ended")
+    raise Refused(
+        f"the input of {call.id} is not on record",
+        remedy="give it with --input",
+    )
+
+
+def hidden_input(call: Call) -> Refused:
+    """Return the refusal to read the input of a call, which its task or its sender hides."""
+    return Refused(
+        f"the input of {call.id} is hidden, so it is not on record", remedy="give it with --input"
+    )
+
+
+def repeat_of(old: Call, message: Message) -> Repeat:
+    """Return the repeat of a call by a message with its recorded input."""
+    is_hidden = has_hidden_link(message.body)
+    return Repeat(old=old, id=message.id, run_id=message.run_id, has_hidden_link=is_hidden)
+
+
+def is_canvas_pattern(call: Call) -> bool:
+    """Return whether a call represents a canvas pattern, not a call of a socket."""
+    return not has_socket(call.socket)
+
+
+def by_socket(control: Control, calls: Sequence[Call]) -> dict[tuple[str, SocketName], list[Call]]:
+    """Return calls by the present network and name of their socket, which may be removed."""
+    grouped: dict[tuple[str, SocketName], list[Call]] = {}
+    present = renamed_queues.present_sockets(control, calls)
+    for call in calls:
+        if not is_canvas_pattern(call):
+            grouped.setdefault(present[call.id], []).append(call)
+    return grouped
+
+
+def collectors_around(control: Control, socket: Socket) -> list[Collector]:
+    """Return the gathers and joins whose generator or fork precedes a socket, outermost first."""
+    collectors = control.store.traffic.unrun_calls.collectors(socket.network)
+    return collectors.around(socket.name, socket.queue)
+
+
+def with_late_tickets(message: Message, around: Sequence[Collector]) -> Message:
+    """Return a message whose result ends at these gathers and joins, which do not run again.
+
+    Their other values are not repeated. `model/calls/tickets.py` explains tickets.
+    """
+    return structs.replace(
+        message, gathers=tuple(late_ticket(collector, message.id) for collector in around)
+    )
+
+
+def new_message(
+    control: Control, old: Call, value: Value, due: str, *, run_id: str = "", once: bool = False
+) -> Message:
+    """Return the message that repeats a call in a run, by default a new one.
+
+    With `once`, the message has a key. A handler stays a handler, to pass on its failure.
+    """
+    options = SendOptions(run_id=run_id, replays=old.id, due=due, key=old.id if once else "")
+    call_id = repeat_id(old.id) if once else CallId(new_id())
+    message = Message.first(call_id, value, options, sent_at=control.clock.now())
+    if not old.is_handler:
+        return message
+    no_canvas = CallId(derived_id("alone", call_id))
+    pointer = Pointer(no_canvas, (HANDLER,), is_composition=True, is_handler=True)
+    return structs.replace(message, canvas=pointer.text())
+
+
+def input_of(control: Control, old: Call, edited: Payload | None) -> Value:
+    """Return the input for the repeat of a call: `edited`, or else the recorded input."""
+    if edited:
+        return Value(edited.body, replaced_inputs.content_type(control, old, edited))
+    return read_input(control, old)
+
+
+def send(control: Control, socket: Socket, message: Message, queue: QueueName = NO_QUEUE) -> None:
+    """Publish a message, by default to the queue of its socket; a full queue takes it later."""
+    queues.declare(control, queues.socket_specs(socket))
+    outgoing = [Outgoing(queue=queue or socket.queue, message=message)]
+    control.store.traffic.runs.expect(outgoing)
+    try:
+        control.broker.publish(outgoing)
+    except FlowError as error:
+        if not (isinstance(error, PublishFailed) and error.is_full):
+            control.store.traffic.runs.withdraw(outgoing)
+            raise
+        backlog.wait_for_room(control, outgoing)

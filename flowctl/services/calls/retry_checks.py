@@ -1,0 +1,207 @@
+"""Decides which failed calls can be retried, and why the others cannot.
+
+A retry by a filter skips the others, and a retry by IDs refuses them. Each `by_...` function
+returns two lists: the calls that pass its check, and those that do not.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence, Set
+from functools import partial
+
+from flowctl.base.text.formatting import plural
+from flowctl.errors import (
+    Refused,
+)
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
+from flowctl.model.calls.runs import replayed_text
+from flowctl.services.calls import (
+    earlier_replays,
+    letter_lookup,
+    repeating,
+    replays,
+    reported_failures,
+)
+from flowctl.services.calls.reported_failures import Advice
+from flowctl.services.control import Control
+from flowctl.services.networks import renamed_queues
+
+
+def refuse_named(control: Control, calls: Sequence[Call], *, is_edited: bool) -> None:
+    """Refuse calls that a user has named, if they were retried already or only report others."""
+    advise = partial(replays.replay_advice, control)
+    reported_failures.refuse_reports(control, calls, advise, is_edited=is_edited)
+    for old, new in control.store.traffic.retries.find_retries(calls).items():
+        remedy = f"flowctl show call {min(new)} shows what became of that retry"
+        raise Refused(f"call {old} was already retried as {min(new)}", remedy=remedy)
+
+
+def refuse_retry(control: Control, call: Call, *, has_no_letter: bool = False) -> None:
+    """Raise `Refused` if a retry would not run a named call with its own input; change nothing.
+
+    With `has_no_letter`, its dead letter is not looked for.
+    """
+    refuse_named(control, [call], is_edited=False)
+    causes, _ = reported_failures.by_cause(control, [call])
+    split_cancelled = by_cancelled_run if has_no_letter else by_dropped_retry
+    refuse_cancelled(control, split_cancelled(control, causes)[1])
+    for cause in by_removed_socket(control, causes)[1]:
+        raise Refused(f"{cause.socket} was removed", remedy=f"restore {cause.socket} for a retry")
+    awaited = {cause.id for cause in control.store.traffic.retries.find_awaited(causes)}
+    unrecorded = control.store.traffic.calls.without_input([cause.id for cause in causes])
+    lost = [cause for cause in causes if cause.id in awaited or cause.id in unrecorded]
+    if not has_no_letter:
+        _, lost = _by_missing_letter(control, causes, {cause.id for cause in lost})
+    refuse_awaited_without_letter([cause for cause in lost if cause.id in awaited])
+    for cause in lost:
+        raise Refused(
+            f"the input of {cause.id} is not on record",
+            remedy=f"flowctl errors retry {cause.id[:12]} --input JSON continues its run",
+        )
+
+
+def retriable(
+    control: Control, calls: Sequence[Call], *, needs_input: bool = True
+) -> tuple[list[Call], list[str]]:
+    """Return the calls that a retry by a filter runs, and a note for each kind of skipped call."""
+    chosen, reports = reported_failures.by_cause(control, calls)
+    chosen, ended = by_dropped_retry(control, chosen)
+    chosen, gone = by_removed_socket(control, chosen)
+    awaited = control.store.traffic.retries.find_awaited(chosen)
+    chosen, without_letter = _by_missing_letter(control, chosen, {call.id for call in awaited})
+    replayed = earlier_replays.of_calls(control, reports)
+    reports = [call for call in reports if call.id not in replayed]
+    caught = [call for call in reports if call.is_caught]
+    reports = [call for call in reports if not call.is_caught]
+    rejected = [call for call in reports if call.is_rejected]
+    reports = [call for call in reports if not call.is_rejected]
+    kinds = (
+        (caught, "with caught failures"),
+        (rejected, "of rejected approvals"),
+        (ended, "of cancelled runs"),
+        (gone, "of removed tasks"),
+        (without_letter, "of waiting gathers or joins, whose dead letters are gone,"),
+    )
+    notes = [f"{plural(len(group), 'call')} {kind} skipped" for group, kind in kinds if group]
+    notes += _describe_skipped_reports(control, reports)
+    if replayed:
+        run_ids = sorted({run_id for runs in replayed.values() for run_id in runs})
+        notes.append(f"{plural(len(replayed), 'call')} skipped, already {replayed_text(run_ids)}")
+    chosen, lost = _by_missing_input(control, chosen) if needs_input else (chosen, [])
+    if lost:
+        remedy = f"flowctl errors retry {lost[0].id[:12]} --input JSON"
+        notes.append(f"{plural(len(lost), 'call')} without a recorded input skipped: {remedy}")
+    return chosen, notes
+
+
+def _describe_skipped_reports(control: Control, reports: Sequence[Call]) -> Iterator[str]:
+    others, final = reported_failures.by_final_failure(control, reports)
+    if final:
+        skipped = f"{plural(len(final), 'composition')} skipped after clean-up or a deadline"
+        first = reported_failures.first_to_repeat(final[0])
+        yield f"{skipped}: {replays.replay_advice(control, final[0], first, 'one again').text}"
+    if others:
+        skipped = f"{plural(len(others), 'call')} that cannot run alone"
+        yield f"{skipped} skipped: flowctl errors retry {others[0].id[:12]} names a remedy"
+
+
+def by_cancelled_run(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
+    """Split calls into those that can be retried and those cancelled alone or with their run."""
+    sockets = renamed_queues.present_sockets(control, calls)
+    # A call may fail just before its worker learns that it was cancelled.
+    cancelled = control.store.traffic.cancels.find_cancelled(
+        [Cancellable.of_record(call, Recipient(*sockets[call.id])) for call in calls]
+    )
+    return _split(calls, lambda call: call.id in cancelled)
+
+
+def by_dropped_retry(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
+    """Split calls as `by_cancelled_run` does, but by their dead letters where these exist.
+
+    A call that follows from a handler survives a cancellation. If the earlier calls have no
+    records, only the dead letter shows that.
+    """
+    _, cancelled = by_cancelled_run(control, calls)
+    if not cancelled:
+        return list(calls), []
+    letters = letter_lookup.of_calls(control, [call for call in cancelled if not call.canvas])
+    sockets = renamed_queues.present_sockets(control, cancelled)
+    dropped: set[str] = {call.id for call in cancelled if call.id not in letters}
+    dropped.update(
+        control.store.traffic.cancels.find_cancelled(
+            [
+                Cancellable.of_message(letter, Recipient(*sockets[letter.id]))
+                for letter in letters.values()
+            ]
+        )
+    )
+    return _split(calls, lambda call: call.id in dropped)
+
+
+def _split(
+    calls: Sequence[Call], is_skipped: Callable[[Call], bool]
+) -> tuple[list[Call], list[Call]]:
+    """Return the calls that are kept, and those that are skipped."""
+    kept: list[Call] = []
+    skipped: list[Call] = []
+    for call in calls:
+        if is_skipped(call):
+            skipped.append(call)
+        else:
+            kept.append(call)
+    return kept, skipped
+
+
+def by_removed_socket(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
+    """Split calls into those that can be retried and those whose socket was removed."""
+    known = {(socket.network, socket.name) for socket in control.store.flows.sockets()}
+    gone = {
+        call.id
+        for socket, group in repeating.by_socket(control, calls).items()
+        if socket not in known
+        for call in group
+    }
+    return _split(calls, lambda call: call.id in gone)
+
+
+def _by_missing_input(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
+    """Split calls into those that can be retried and those with no input record or dead letter."""
+    missing = control.store.traffic.calls.without_input([call.id for call in calls])
+    return _by_missing_letter(control, calls, missing)
+
+
+def _by_missing_letter(
+    control: Control, calls: Sequence[Call], needing_ids: Set[str]
+) -> tuple[list[Call], list[Call]]:
+    """Split off the calls that are in `needing_ids` and have no dead letter."""
+    needing = [
+        call for call in calls if call.id in needing_ids and not repeating.is_canvas_pattern(call)
+    ]
+    lost = {call.id for call in needing} - letter_lookup.of_calls(control, needing).keys()
+    return _split(calls, lambda call: call.id in lost)
+
+
+def refuse_cancelled(control: Control, cancelled: Sequence[Call]) -> None:
+    """Raise `Refused` for the first of these cancelled calls, if there is one."""
+    if cancelled:
+        call = cancelled[0]
+        replay_id = reported_failures.first_to_repeat(call)
+        advice = replays.replay_advice(control, call, replay_id, "it again as a new run")
+        raise advice.as_refusal(f"{call.id} or its run was cancelled")
+
+
+def refuse_awaited_without_letter(calls: Sequence[Call]) -> None:
+    """Raise `Refused` for the first of these calls, if there is one.
+
+    A gather or join waits for each call, and only the lost dead letter had the tickets for it.
+    """
+    if calls:
+        call = calls[0]
+        advice = Advice(
+            f"restore it with `flowctl undo`, or end the run: flowctl cancel --run {call.run_id}",
+            gives_up="run",
+        )
+        raise advice.as_refusal(
+            f"a gather or join waits for call {call.id}, whose dead letter is gone"
+        )

@@ -1,0 +1,297 @@
+"""Reads recipes from files, texts and values, and converts them back. No cluster is needed."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from flowctl.base.text import texts
+from flowctl.errors import (
+    InvalidInput,
+    NotText,
+    Problem,
+    RecipeError,
+    TooLarge,
+)
+from flowctl.model.networks.commit import Checkout
+from flowctl.model.networks.flow import (
+    Argument,
+    NetworkSpec,
+)
+from flowctl.portable.celery.support import WITHOUT_DJANGO_TASKS
+from flowctl.recipe.syntax.document import Position, child
+from flowctl.services.daemons.host_limits import usable_cores
+
+if TYPE_CHECKING:
+    from flowctl.recipe.load.applications import Discover
+    from flowctl.recipe.load.layers import Layer
+    from flowctl.recipe.load.variables import Outside
+    from flowctl.recipe.pyfi.convert import Converted
+    from flowctl.services.sources.applications import Discovery
+
+MAX_FILE_SIZE = 16 * 1024 * 1024
+"""Bytes of the largest file that is read; the parser has a smaller limit."""
+_ENDINGS = (".yaml", ".yml")
+FindApplied = Callable[[str], NetworkSpec | None]
+"""Returns the network of a name.
+
+The entries of Celery's beat keep the sockets that they have there.
+"""
+
+
+class Recipe(msgspec.Struct, frozen=True, kw_only=True):
+    """A recipe and the file or program that it comes from."""
+
+    spec: NetworkSpec
+    source: str
+    places: dict[str, Position] = {}
+    """The position of each path, if it has files and uses other networks as processors."""
+    plug_paths: dict[str, str] = {}
+    """The path of each plug by its name, if it has `places`."""
+    resumed: frozenset[str] = frozenset()
+    """The sockets for which it has `paused: false`.
+
+    A spec cannot distinguish that from a missing key.
+    """
+    has_pages: bool = False
+    """Whether it has the key `pages`; without it, the network keeps its pages."""
+    blobs: dict[str, bytes] = {}
+    """The files of its projects, which a plan has read and `apply` stores."""
+    warnings: tuple[str, ...] = ()
+    """About undefined variables, and about what the import of the application has shown."""
+    notes: tuple[str, ...] = ()
+    """Harmless findings of the import of the application."""
+    unset_variables: frozenset[str] = frozenset()
+    """The variables that the application looks up, and that have no value."""
+    parameters: dict[str, tuple[Argument, ...]] = {}
+    """The parameters of the tasks of an `App`, with their schemas, by socket."""
+    checkout: Checkout | None = None
+    """The git commit of its files; see `checkouts.with_checkout`."""
+
+
+def read(
+    place: str, *, stdin: bytes = b"", applied: FindApplied | None = None, warns: bool = True
+) -> list[Recipe]:
+    """Read the recipe in a file, all recipes in a folder, or for `-` the recipe in `stdin`.
+
+    The applications that they name are imported in separate processes. For `warns`, see
+    `recipes.plan`.
+
+    Raises:
+        RecipeError: a recipe is invalid.
+        InvalidInput: the file cannot be read, the folder contains no recipe, or an import fails.
+    """
+    from flowctl.recipe.load.layers import by_network
+
+    outside = outside_with({})
+    networks = by_network([read_layers(place, stdin)], outside)
+    return [complete(layers, outside, applied=applied, warns=warns) for layers in networks]
+
+
+def outside_with(given: Mapping[str, str]) -> Outside:
+    """Return the values for variables: the given ones, and those of this process."""
+    from flowctl.recipe.load.variables import Outside
+
+    return Outside(given, os.environ)
+
+
+def read_layers(place: str, stdin: bytes = b"") -> list[Layer]:
+    """Return the layer of a file or of `-`, or those of a folder in the order of their names."""
+    from flowctl.recipe.load.parse import read_layer
+
+    if place == "-":
+        return [read_layer(_decode(stdin, "stdin"), "stdin", str(Path.cwd()))]
+    path = Path(place)
+    files = sorted(_recipes_in(path)) if path.is_dir() else [path]
+    if not files:
+        raise InvalidInput(f"no recipe in {place}", remedy="names of recipes end in .yaml or .yml")
+    return [read_layer(_read_file(file), str(file), str(file.absolute().parent)) for file in files]
+
+
+def complete(
+    layers: Sequence[Layer], outside: Outside, *, applied: FindApplied | None, warns: bool
+) -> Recipe:
+    """Return the recipe of layers, with the tasks of the applications that their files name."""
+    if not any(re.search("celery|django", layer.text) for layer in layers):
+        return from_layers(layers, outside)
+    from flowctl.services.sources.applications import Discovery
+
+    discovery = Discovery(usable_cores(), applied=applied, warns=warns)
+    return with_findings(from_layers(layers, outside, discovery.find), discovery)
+
+
+def with_findings(recipe: Recipe, discovery: Discovery) -> Recipe:
+    """Return a recipe with what the import of its applications has shown."""
+    of_tasks = discovery.task_warnings(recipe.spec) if discovery.warns else []
+    warnings = list(dict.fromkeys([*discovery.network.warnings, *of_tasks, *discovery.warnings]))
+    if any(processor.source.django for processor in recipe.spec.processors):
+        warnings = [text for text in warnings if not text.startswith(WITHOUT_DJANGO_TASKS)]
+    return msgspec.structs.replace(
+        recipe,
+        warnings=(*recipe.warnings, *warnings),
+        notes=tuple(discovery.notes),
+        unset_variables=frozenset(discovery.unset),
+    )
+
+
+def convert(place: str, *, stdin: bytes = b"") -> Converted:
+    """Convert the network description for PYFI in a file, or for `-` in `stdin`, to a recipe.
+
+    Raises:
+        RecipeError: it is invalid.
+        InvalidInput: the file cannot be read.
+    """
+    from flowctl.recipe.pyfi.convert import convert
+    from flowctl.services.sources import git_code
+
+    source = "stdin" if place == "-" else place
+    text = _decode(stdin, source) if place == "-" else _read_file(Path(place))
+    return convert(text, source=source, read_code=git_code.read_module)
+
+
+def _recipes_in(folder: Path) -> Iterator[Path]:
+    return (file for file in folder.iterdir() if file.suffix in _ENDINGS and file.is_file())
+
+
+def _read_file(file: Path) -> str:
+    try:
+        with file.open("rb") as stream:
+            return _decode(stream.read(MAX_FILE_SIZE + 1), str(file))
+    except OSError as error:
+        raise InvalidInput(f"cannot read {file}: {error.strerror}") from error
+
+
+def _decode(content: bytes, source: str) -> str:
+    if len(content) > MAX_FILE_SIZE:
+        raise TooLarge(f"{source} is larger than any recipe", remedy="split it into networks")
+    try:
+        return texts.decode(content, source)
+    except NotText as error:
+        problem = Problem(error.reason, error.line, error.column, remedy=error.remedy)
+        raise RecipeError((problem,), source=source) from error
+
+
+def parse_recipe(text: str, source: str, folder: Path) -> Recipe:
+    """Return the recipe in a text with its comments; relative paths in it are relative to `folder`.
+
+    Raises:
+        RecipeError: it is invalid.
+    """
+    from flowctl.recipe.load.parse import read_layer
+
+    return from_layers([read_layer(text, source, str(folder))], outside_with({}))
+
+
+def from_layers(
+    layers: Sequence[Layer], outside: Outside, discover: Discover | None = None
+) -> Recipe:
+    """Return the recipe of the merged layers of one network, with their comments.
+
+    Raises:
+        RecipeError: it is invalid.
+    """
+    from flowctl.recipe.load import parse
+
+    parsed = parse.parse_layers(
+        layers, outside, read=source_text, auto_concurrency=usable_cores(), discover=discover
+    )
+    spec = parsed.spec
+    if commented := [layer.text for layer in layers if "#" in layer.text]:
+        from flowctl.recipe.load.kept_comments import with_comments
+
+        spec = with_comments(spec, *commented)
+    files = {layer.source for layer in layers if layer.text}
+    uses_networks = any(processor.network for processor in spec.processors)
+    places = {
+        path: place if place.source in files else Position(0, 0, place.source)
+        for path, place in (parsed.places.items() if uses_networks else ())
+    }
+    return Recipe(
+        spec=spec,
+        source=parse.source_of(layers),
+        places=places,
+        plug_paths=dict(parsed.plug_paths) if places else {},
+        resumed=parse.resumed_sockets(parsed.document),
+        has_pages=child(parsed.document, "pages") is not None,
+        warnings=parsed.warnings,
+    )
+
+
+def from_values(values: Mapping[str, Any], source: str) -> Recipe:
+    """Return the recipe whose document has these values; its problems have no lines."""
+    return from_layers([layer_of(values, source)], outside_with({}))
+
+
+def layer_of(values: Mapping[str, Any], source: str, folder: Path | None = None) -> Layer:
+    """Return the layer with these values; relative paths start in `folder`, or else here.
+
+    Raises:
+        InvalidInput: a value cannot be written in a recipe.
+    """
+    from flowctl.recipe.load import validate
+
+    try:
+        json.dumps(values, allow_nan=False)  # only a check: recipes hold what JSON can
+    except (TypeError, ValueError, RecursionError) as error:
+        raise InvalidInput(f"{source} contains a value that a recipe cannot: {error}") from error
+    return validate.layer_of(values, source, str(folder or Path.cwd()))
+
+
+def from_spec(spec: NetworkSpec, source: str = "program") -> Recipe:
+    """Return the recipe of a network that a program built.
+
+    Raises:
+        RecipeError: the network is invalid; the problems have paths, but no lines.
+    """
+    from flowctl.recipe.load.validate import validate
+
+    valid = validate(spec, source=source, folder=str(Path.cwd()), read=source_text)
+    return Recipe(spec=valid, source=source)
+
+
+def text(recipe: Recipe) -> str:
+    """Return a recipe as text."""
+    from flowctl.recipe.load.dump import dump
+
+    return dump(recipe.spec)
+
+
+def document(text: str) -> Any:
+    """Return the text of a recipe as values."""
+    from flowctl.recipe.load.dump import document
+
+    return document(text)
+
+
+def source_text(path: str) -> str | None:
+    """Return the text of a Python module, or None if it cannot be read."""
+    try:
+        file = Path(path)
+        return texts.read(file) if file.stat().st_size < MAX_FILE_SIZE else None
+    except (OSError, NotText):
+        return None
+
+
+def warnings(spec: NetworkSpec) -> list[str]:
+    """Return what is valid in a network, but probably a mistake."""
+    from flowctl.recipe.load.ambiguous_queues import ambiguous_queue_warnings
+    from flowctl.recipe.load.arguments import unfed_arguments, unfed_text
+    from flowctl.recipe.load.unsafe_settings import setting_warnings
+
+    unfed = unfed_arguments(spec, source_text)
+    sentences = [unfed_text(socket, missing) for socket, missing in unfed.items()]
+    sentences += setting_warnings(spec)
+    sentences += ambiguous_queue_warnings(spec)
+    return sentences + [
+        f"{processor.name} runs one call at a time: "
+        "`calls_per_executor` needs a higher `concurrency`"
+        for processor in spec.processors
+        if processor.calls_per_executor > 1
+        and (processor.scale.max if processor.scale else processor.concurrency) == 1
+    ]

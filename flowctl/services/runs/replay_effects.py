@@ -1,0 +1,148 @@
+"""What followed from the calls that a replay selects: later calls, and joins that took results.
+
+`read_runs` reads the runs of the selected calls in batches. `Followers` and `JoinEffects` each add
+up one aspect of these batches. A join by a field connects runs, so a call can be in two batches.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence, Set
+from typing import NamedTuple
+
+from flowctl.model.addresses import address_of, has_socket, processor_of
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.joining import JOINED_BY
+from flowctl.model.calls.replay_plans import JoinValue, Reached
+from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.planning.lineage import Lineage
+from flowctl.planning.replay_joins import Lack, join_sockets
+from flowctl.services.control import Control
+from flowctl.services.networks import renamed_queues
+
+_RUNS_PER_BATCH = 200
+
+
+class RunBatch(NamedTuple):
+    """All recorded calls of some runs."""
+
+    lineage: Lineage
+    selected: list[Call]
+    """The calls in these runs that the replay selects."""
+    origins: dict[str, str]
+    """For the ID of each call that followed from a selected call, the ID of that selected call."""
+
+
+def read_runs(control: Control, selected: Sequence[Call]) -> Iterator[RunBatch]:
+    """Yield the runs of the selected calls in batches."""
+    selected_ids = {call.id for call in selected}
+    run_ids = list(dict.fromkeys(call.run_id for call in selected))
+    for begin in range(0, len(run_ids), _RUNS_PER_BATCH):
+        lineage = _read_lineage(control, run_ids[begin : begin + _RUNS_PER_BATCH])
+        in_batch = [call for call in lineage.calls.values() if call.id in selected_ids]
+        yield RunBatch(lineage, in_batch, lineage.origins(in_batch))
+
+
+def _read_lineage(control: Control, run_ids: Sequence[str]) -> Lineage:
+    """Read runs, and the runs in which their values continue after a join by a field."""
+    traffic = control.store.traffic
+    calls: list[Call] = []
+    links: dict[str, str] = {}
+    known_runs = set(run_ids)
+    while run_ids:
+        run_calls = traffic.calls.of_runs(run_ids)
+        calls += run_calls
+        joined_ids = [call.id for call in run_calls if call.status is CallStatus.JOINED]
+        new_links = dict(traffic.joins.links(joined_ids, JOINED_BY))
+        links |= new_links
+        run_ids = sorted(traffic.calls.runs_of(list(new_links.values())) - known_runs)
+        known_runs.update(run_ids)
+    return Lineage(calls, links)
+
+
+class Followers:
+    """Counts the calls that followed from the selected calls."""
+
+    def __init__(self, control: Control) -> None:
+        self.by_socket: dict[str, Reached] = defaultdict(Reached)
+        self.keyed: dict[str, str] = {}
+        """The `RunBatch.origins` of the calls that a function sent with a key."""
+        self.unfinished: dict[str, str] = {}
+        """The `RunBatch.origins` of the other calls, if they have not ended."""
+        self._counted_calls: set[str] = set()
+        self._counted_runs: dict[str, set[str]] = defaultdict(set)
+        # The calls of canvases and applications have derived IDs, which only look like keys.
+        self._processors_without_keys = {
+            (processor.network, processor.name)
+            for processor in control.store.flows.processors()
+            if processor.spec.canvas or processor.spec.source.application
+        }
+
+    def add(self, batch: RunBatch) -> None:
+        """Count the calls of a batch that no earlier batch had."""
+        for call in batch.lineage.calls.values():
+            is_follower = call.id in batch.origins and has_socket(call.socket)
+            if not is_follower or call.id in self._counted_calls:
+                continue
+            self._count(call)
+            processor = call.network, processor_of(call.socket)
+            if processor not in self._processors_without_keys and batch.lineage.has_key(call):
+                self.keyed[call.id] = batch.origins[call.id]
+            elif call.status not in TERMINAL:
+                self.unfinished[call.id] = batch.origins[call.id]
+
+    def _count(self, call: Call) -> None:
+        socket = address_of(call.network, call.socket)
+        self._counted_calls.add(call.id)
+        self._counted_runs[socket].add(call.run_id)
+        counts = self.by_socket[socket]
+        counts.calls += 1
+        counts.runs = len(self._counted_runs[socket])
+        if call.status is CallStatus.FAILED and not (call.fails_with_step or call.is_caught):
+            counts.failed += 1
+
+
+class JoinEffects:
+    """Finds what each join would lack if a selected call ran again as a new run.
+
+    `planning/replay_joins.py` has the rules, and an example.
+    """
+
+    def __init__(self, control: Control) -> None:
+        self._control = control
+        flows = control.store.flows
+        self._join_sockets = join_sockets(flows.sockets(), flows.plugs())
+        self._effects: dict[tuple[str, str], Lack | list[JoinValue]] = {}
+        """By the ID of the selected call, and the address of the join."""
+
+    def add(self, batch: RunBatch) -> None:
+        """Find the effects on the joins in the runs of a batch."""
+        if not self._join_sockets:
+            return
+        arrivals = list(batch.lineage.arrivals(batch.selected, batch.origins))
+        sockets = renamed_queues.present_sockets(self._control, [call for call, _ in arrivals])
+        for call, calls_by_origin in arrivals:
+            if join := self._join_sockets.get(sockets[call.id]):
+                for origin_id, effect in join.effects(calls_by_origin):
+                    self._effects[origin_id, address_of(*sockets[call.id])] = effect
+
+    def mispaired_ids(self) -> set[str]:
+        """Return the selected calls whose new result would be joined with another run's value."""
+        return {id_ for (id_, _), effect in self._effects.items() if effect is Lack.OUT_OF_STEP}
+
+    def of_replays(self, call_ids: Set[str]) -> tuple[dict[str, list[JoinValue]], Counter[str]]:
+        """Return `ReplayPlan.join_values` and `ReplayPlan.joins` for the replays of these calls."""
+        effects = {key: effect for key, effect in self._effects.items() if key[0] in call_ids}
+        # All values of one join are recorded in the input of one call.
+        join_calls = [
+            effect[0].recorded_in for effect in effects.values() if isinstance(effect, list)
+        ]
+        unrecorded = self._control.store.traffic.calls.without_input(join_calls)
+        values_by_call: dict[str, list[JoinValue]] = defaultdict(list)
+        incomplete_joins = Counter[str]()
+        for (call_id, socket), effect in effects.items():
+            if isinstance(effect, list) and effect[0].recorded_in not in unrecorded:
+                values_by_call[call_id] += effect
+            else:
+                incomplete_joins[socket] += 1
+        return values_by_call, incomplete_joins
