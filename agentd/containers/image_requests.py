@@ -38,7 +38,7 @@ class UnusedImages:
 
         if self._thread is None:
             # 0 unless a removal was ordered for this request; the images are then only listed.
-            ordered = unused_images.ordered_age(control, self._request_id)
+            ordered = unused_images.permitted_age(control, self._request_id)
             self._thread = threading.Thread(
                 target=self._run,
                 args=(ordered or self._age, ordered > 0),

@@ -4,8 +4,8 @@ The broker connection is opened at its first use, as many commands only read the
 and daemons get a `Control` from `open_control`. Interfaces only pass it to services, and never use
 its store or broker: tests/house/test_interfaces.py checks this.
 
-Two things can limit a user: a *token* of the HTTP API, which only this process checks, and an
-*account* at Postgres and RabbitMQ, which these servers enforce too. The `may_...` methods check
+Two things can limit a user: a token of the HTTP API, which only this process checks, and an
+account at Postgres and RabbitMQ, which these servers enforce too. The `may_...` methods check
 both, and raise `Denied` instead of returning False.
 """
 

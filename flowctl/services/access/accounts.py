@@ -5,7 +5,7 @@ commit fails, RabbitMQ gets its previous state back. After a crash in between, t
 completes the change. Roles and users belong to their whole server: those of other installations are
 never changed.
 
-The *manager* of an account is another installation on the same server that owns its role.
+The role of an account may belong to another installation on the same server (`accounts.manager`).
 `store.accounts.current()` is None for a user without an account, such as the owner of the tables;
 only the servers limit such a user.
 """

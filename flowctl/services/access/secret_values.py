@@ -216,8 +216,8 @@ def reencrypt(control: Control) -> tuple[str, list[str]]:
         if secret.key_id == newest.id:
             return secret
         value = private.decrypt(secret)
-        place = address_of(secret.network, secret.name)
-        encrypted = encryption.encrypt(value, newest.public_key, place)
+        address = address_of(secret.network, secret.name)
+        encrypted = encryption.encrypt(value, newest.public_key, address)
         return structs.replace(secret, key_id=newest.id, encrypted=encrypted)
 
     changed = control.store.secrets.reencrypt(with_newest)

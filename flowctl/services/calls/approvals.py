@@ -1,8 +1,8 @@
-"""List the calls that wait for a decision, and decide about them.
+"""Lists the calls that wait for a decision, and decides about them.
 
-Such a call is *held*: its message waits in the database. A decision is stored beside it, and it
-stays held until the scheduler or a worker has seen that decision. A *link* is a URL with a secret
-token, with which a person without an account decides one call.
+The message of such a call waits among the held calls in the database. A decision is stored beside
+the message, which stays held until the scheduler or a worker has seen the decision. A person
+without an account can decide one call through a link with a secret token.
 """
 
 from __future__ import annotations

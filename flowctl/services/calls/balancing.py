@@ -56,8 +56,8 @@ def hosts(control: Control, function: str) -> list[Socket]:
     }
 
     def runs_task(socket: Socket) -> bool:
-        place = modules.get((socket.network, socket.processor), "")
-        return socket.spec.task == task and module in (place, place.partition(":")[0])
+        module_path = modules.get((socket.network, socket.processor), "")
+        return socket.spec.task == task and module in (module_path, module_path.partition(":")[0])
 
     hosting = [socket for socket in sockets.list_sockets(control) if runs_task(socket)]
     return sorted(hosting, key=lambda socket: (socket.network, socket.name)) or [first]

@@ -1,9 +1,11 @@
-"""Send calls to sockets, and find and delete their records.
+"""Sends calls to sockets, and finds their records.
 
-A *key* is the idempotency key of a send. The IDs of its calls are derived from it
-(`records/keys.py`), so a repeated send has the same IDs, and workers run each ID once. A call is
-*on record* if it has a row in the database; a queued call usually has none. It is *superseded* if a
-debounce ran a later call instead, and *joined* if another call has received its value in a join.
+The IDs of a send with an idempotency key are derived from the key (`records/keys.py`). So a
+repeated send has the same IDs, and workers run each ID once. A queued call usually has no record
+yet.
+
+Two statuses end a call without an outcome: `SUPERSEDED` if a debounce ran a later call instead, and
+`JOINED` if another call has received the value in a join.
 
 `replies.py` recognizes the state of a call by comparing it with the sentences here.
 """
@@ -55,7 +57,7 @@ from flowctl.services.records import keys
 
 QUEUED = "the call waits in its queue"
 NO_RECORD = "nothing is on record: the call waits in its queue, or its record is gone"
-"""The same for a call from elsewhere, which may have ended long ago or never existed."""
+"""Replaces `QUEUED` for a call of another sender, which may have ended or never existed."""
 SUPERSEDED = "a later call runs instead, and has not ended"
 _SENTENCES = {
     CallStatus.QUEUED: "the call was sent again, or by a function, and waits for a worker",
@@ -100,16 +102,18 @@ def bytes_payload(body: bytes) -> Payload:
     return Payload(body=body, content_type=BYTES)
 
 
-def line_payloads(lines: Iterable[bytes], form: Callable[[bytes], Payload]) -> Iterator[Payload]:
+def line_payloads(
+    lines: Iterable[bytes], to_payload: Callable[[bytes], Payload]
+) -> Iterator[Payload]:
     """Yield the payload of each line that is not blank.
 
     Raises:
-        InvalidInput: one cannot be read; the message says which.
+        InvalidInput: a line cannot be read; the message has its number.
     """
     for number, line in enumerate(lines, 1):
         if line.strip():
             try:
-                yield form(line)
+                yield to_payload(line)
             except InvalidInput as error:
                 message = f"line {number}: {error.message}"
                 raise InvalidInput(message, remedy=error.remedy) from error
@@ -139,19 +143,22 @@ def send(
     return [message.id for message in prepared]
 
 
-def send_messages(control: Control, socket: Socket, made: Sequence[Message], delay: float) -> None:
+def send_messages(
+    control: Control, socket: Socket, prepared: Sequence[Message], delay: float
+) -> None:
     """Send the result of `messages`; raises as `send` does."""
-    check = reuse_key(control, socket, made, delay=delay)
-    if check.cancelled and (len(check.cancelled) == len(made) or made[0].together):
+    check = reuse_key(control, socket, prepared, delay=delay)
+    # The arguments of one call (`together`) are useless if one of them is cancelled.
+    if check.cancelled and (len(check.cancelled) == len(prepared) or prepared[0].together):
         raise cancelled_key(check.cancelled[0])
     try:
         publish(control, socket, check.to_send, delay=delay)
     except FlowError as error:
         published = {message.id for message in check.to_send}
-        ids = [message.id for message in made]
+        ids = [message.id for message in prepared]
         error.note_send(ids, [id_ for id_ in ids if id_ not in published])
         raise
-    compare_keyed(control, socket, made, check.to_send, delay)
+    compare_keyed(control, socket, prepared, check.to_send, delay)
 
 
 def compare_keyed(
@@ -180,50 +187,58 @@ def cancelled_key(call_id: CallId) -> Refused:
 
 
 def reuse_key(
-    control: Control, socket: Socket, made: Sequence[Message], *, delay: float = 0.0
+    control: Control, socket: Socket, prepared: Sequence[Message], *, delay: float = 0.0
 ) -> KeyCheck:
     """Prepare to send messages with a key.
 
-    Earlier calls whose messages expired or were purged have never run, and are reopened. Workers
-    recognize repeats, but two kinds must not be sent: one would overtake its delayed original, and
-    a delayed one could outlast the record of the call that has run.
+    Earlier calls whose messages expired or were purged have never run, and are reopened.
+
+    Workers recognize a repeated message, but two kinds of repeats must not be sent. The repeat of a
+    delayed call would overtake that call. And a delayed repeat of a call that has run could arrive
+    after the record of that call has expired.
     """
-    ids = [message.id for message in made if message.keyed]
+    ids = [message.id for message in prepared if message.keyed]
     if not ids:
-        return KeyCheck(made)
+        return KeyCheck(prepared)
     control.may_send(socket.network, socket.name)
     traffic = control.store.traffic
     # Messages are accepted while the database is unavailable; workers check the key in any case.
     with suppress(StateUnavailable), within(keys.TIMEOUT):
         ended = traffic.calls.ended_calls(ids)
         recipient = Recipient(socket.network, socket.name)
-        cancelled = traffic.cancels.find_cancelled(
-            [Cancellable.of_message(message, recipient) for message in made]
+        cancelled_messages = traffic.cancels.find_cancelled(
+            [Cancellable.of_message(message, recipient) for message in prepared]
         ).keys()
-        unrun = {call.id for call in ended if call.is_unrun and not _has_waited(call)}
-        if to_reopen := sorted(unrun - cancelled):
-            traffic.retries.restore(to_reopen, sent_at=made[0].sent_at)
+        unrun_ids = {call.id for call in ended if call.is_unrun and not _timed_out_in_join(call)}
+        if to_reopen := sorted(unrun_ids - cancelled_messages):
+            traffic.retries.restore(to_reopen, sent_at=prepared[0].sent_at)
             with suppress(StateDenied):  # the worker replaces them in any case
                 traffic.keys.forget_inputs(socket.network, to_reopen)
-        ran = {call.id: call.status for call in ended if call.id not in unrun}
-        repeats = stored_calls.find_delayed(control, socket.queue, ids).union(ran if delay else ())
+        run_statuses = {call.id: call.status for call in ended if call.id not in unrun_ids}
+        withheld_ids = stored_calls.find_delayed(control, socket.queue, ids).union(
+            run_statuses if delay else ()
+        )
         # A failure in a cancelled run can no longer be retried.
-        refused: set[str] = {id_ for id_ in ids if id_ in cancelled and id_ not in ran}
-        failed = [call for call in ended if ran.get(call.id) is CallStatus.FAILED]
-        refused.update(
+        cancelled_ids: set[str] = {
+            id_ for id_ in ids if id_ in cancelled_messages and id_ not in run_statuses
+        }
+        failed = [call for call in ended if run_statuses.get(call.id) is CallStatus.FAILED]
+        cancelled_ids.update(
             traffic.cancels.find_cancelled(
                 [Cancellable.of_record(call, recipient) for call in failed]
             )
         )
-        refused |= {id_ for id_, status in ran.items() if status is CallStatus.CANCELLED}
+        cancelled_ids |= {
+            id_ for id_, status in run_statuses.items() if status is CallStatus.CANCELLED
+        }
         return KeyCheck(
-            [message for message in made if message.id not in repeats],
-            [id_ for id_ in ids if id_ in refused],
+            [message for message in prepared if message.id not in withheld_ids],
+            [id_ for id_ in ids if id_ in cancelled_ids],
         )
-    return KeyCheck(made)
+    return KeyCheck(prepared)
 
 
-def _has_waited(call: Call) -> bool:
+def _timed_out_in_join(call: Call) -> bool:
     """Return whether a value timed out in a join; a repeat of its key does not reopen it."""
     return call.failure is not None and call.failure.reason == JOIN_TIMEOUT
 
@@ -275,12 +290,16 @@ def _check_join_field(socket: Socket, payloads: Sequence[Payload]) -> None:
     """Refuse values that a join by a field could never match; complete arguments need no field."""
     path = socket.spec.join.field
     parameters = socket.task.arguments if socket.task else ()
-    if _are_arguments(payloads) and set(needs(parameters)) <= {part.argument for part in payloads}:
+    if _are_arguments(payloads) and set(needs(parameters)) <= {
+        payload.argument for payload in payloads
+    }:
         return
-    for part in payloads:
-        names = [part.argument] if part.argument else needs(parameters) or [""]
-        may_match = any(text_at(path, part, name) or unread(path, part, name) for name in names)
-        if part.content_type == JSON and not may_match:
+    for payload in payloads:
+        names = [payload.argument] if payload.argument else needs(parameters) or [""]
+        may_match = any(
+            text_at(path, payload, name) or unread(path, payload, name) for name in names
+        )
+        if payload.content_type == JSON and not may_match:
             raise InvalidInput(
                 f"nothing was sent: {socket.name} joins by {path}, and the value has no such field",
                 remedy=f"send a value with a text or number at {path}",
@@ -315,16 +334,18 @@ def with_checked_references(control: Control, payloads: Sequence[Payload]) -> Se
 
 
 def _are_arguments(payloads: Sequence[Payload]) -> bool:
-    return len(payloads) > 1 and all(part.argument for part in payloads)
+    return len(payloads) > 1 and all(payload.argument for payload in payloads)
 
 
 def progress(control: Control, ids: Sequence[CallId]) -> tuple[Call | None, str]:
     """Return the call that has an outcome, if any, and a sentence about their state."""
-    known = [call for call_id in ids if (call := _record_of(control, call_id))]
-    if known and all(call.status is CallStatus.JOINED for call in known):
-        known = _receiving_calls(control, known[-1]) or known
-    known = [successor_of(control, call) for call in known]
-    return next((call for call in known if is_outcome(call)), None), _state_sentence(control, known)
+    records = [call for call_id in ids if (call := _record_of(control, call_id))]
+    if records and all(call.status is CallStatus.JOINED for call in records):
+        records = _receiving_calls(control, records[-1]) or records
+    records = [successor_of(control, call) for call in records]
+    return next((call for call in records if is_outcome(call)), None), _state_sentence(
+        control, records
+    )
 
 
 def successor_of(control: Control, call: Call) -> Call:
@@ -365,10 +386,10 @@ def is_outcome(call: Call) -> bool:
     return call.status in TERMINAL - {CallStatus.JOINED, CallStatus.SUPERSEDED}
 
 
-def _state_sentence(control: Control, known: Sequence[Call]) -> str:
-    if not known:
+def _state_sentence(control: Control, records: Sequence[Call]) -> str:
+    if not records:
         return QUEUED
-    call = known[-1]
+    call = records[-1]
     if call.status in _SENTENCES:
         return _SENTENCES[call.status]
     if call.status is CallStatus.WAITING and call.started_at is not None:
@@ -413,13 +434,12 @@ def refuse_unrecorded(control: Control, socket: Socket) -> None:
     """Refuse to wait for a result that will not be recorded.
 
     Raises:
-        Refused: the processor of this socket keeps no results, or one whose results leave the
-            network that the socket is an entry of.
+        Refused: the processor of this socket keeps no results. For the socket of a network that is
+            used as a processor, that also applies to the processors of its `exits`.
     """
     exits = socket.exits if isinstance(socket, EntrySocket) else ()
-    for name in dict.fromkeys(
-        (socket.processor, *(processor_of(SocketName(end)) for end in exits))
-    ):
+    exit_processors = [processor_of(SocketName(end)) for end in exits]
+    for name in dict.fromkeys([socket.processor, *exit_processors]):
         track = control.store.sockets.track(socket.network, name)
         if track is not Track.ALL:
             raise Refused(
@@ -465,7 +485,7 @@ def page(control: Control, call_filter: CallFilter) -> tuple[list[Call], int]:
     """Return a page of calls, and their total number.
 
     Raises:
-        InvalidInput: they cannot be sorted as wanted; the remedy says how they can.
+        InvalidInput: the calls cannot be sorted by this key; the remedy names the possible keys.
     """
     refuse_slow(call_filter)
     return control.store.traffic.calls.page(call_filter)
@@ -474,10 +494,16 @@ def page(control: Control, call_filter: CallFilter) -> tuple[list[Call], int]:
 def refuse_slow(call_filter: CallFilter) -> None:
     """Raise `InvalidInput` if sorting would require reading all calls."""
     key = call_filter.sort.removeprefix("-")
-    narrow = call_filter.run_id or call_filter.parent or call_filter.since or call_filter.status
-    if not key or key in SORTED_AT_ONCE or (key in SORTED_IF_FEW and (narrow or call_filter.tags)):
+    is_filtered = (
+        call_filter.run_id or call_filter.parent or call_filter.since or call_filter.status
+    )
+    if (
+        not key
+        or key in SORTED_AT_ONCE
+        or (key in SORTED_IF_FEW and (is_filtered or call_filter.tags))
+    ):
         return
-    few = ", ".join(SORTED_IF_FEW)
+    with_filter = ", ".join(SORTED_IF_FEW)
     always = ", ".join(SORTED_AT_ONCE)
     if key in SORTED_IF_FEW:
         raise InvalidInput(
@@ -486,7 +512,7 @@ def refuse_slow(call_filter: CallFilter) -> None:
         )
     raise InvalidInput(
         f'cannot sort calls by "{key}"',
-        remedy=f"sort by {always}; with --since, --run or --status also by {few}",
+        remedy=f"sort by {always}; with --since, --run or --status also by {with_filter}",
     )
 
 
@@ -501,14 +527,16 @@ def run(control: Control, name: str) -> list[Call]:
 
 
 def continuing_runs(
-    control: Control, run_calls: Sequence[Call], known: Collection[RunId]
+    control: Control, run_calls: Sequence[Call], known_runs: Collection[RunId]
 ) -> list[RunId]:
     """Return some further runs in which joins by a field have used the values of these calls."""
     values = [call.id for call in run_calls if call.status is CallStatus.JOINED]
     links = control.store.traffic.joins.links(values, JOINED_BY) if values else []
-    users = (_record_of(control, CallId(other)) for _, other in links[:_MOST_LINKS])
-    runs = dict.fromkeys(call.run_id for call in users if call and call.run_id not in known)
-    return list(runs)[: max(0, _MOST_LINKS + 1 - len(known))]
+    receivers = (_record_of(control, CallId(other_id)) for _, other_id in links[:_MOST_LINKS])
+    runs = dict.fromkeys(
+        call.run_id for call in receivers if call and call.run_id not in known_runs
+    )
+    return list(runs)[: max(0, _MOST_LINKS + 1 - len(known_runs))]
 
 
 def trace(control: Control, name: str, *, with_senders: bool = True) -> list[Call]:
@@ -536,8 +564,10 @@ def with_connected(
         return traced
     known = {call.id: call for call in traced}
     joining = [call.id for call in traced if call.argument or call.plug or not call.parent]
-    for _, other in traffic.joins.links(joining, JOINED_WITH)[:_MOST_LINKS]:
-        while other and other not in known and (call := _record_of(control, CallId(other))):
+    for _, other_id in traffic.joins.links(joining, JOINED_WITH)[:_MOST_LINKS]:
+        while (
+            other_id and other_id not in known and (call := _record_of(control, CallId(other_id)))
+        ):
             known[call.id] = structs.replace(call, output="")
-            other = call.parent
+            other_id = call.parent
     return list(known.values())

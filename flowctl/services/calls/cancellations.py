@@ -1,10 +1,8 @@
 """Cancels calls and runs, and waits until no worker can start them any more.
 
-A cancellation has two steps, so that many of them wait only once: request all, then
-`await_workers`.
-
-A request is a row in the database, which each worker confirms when it has read it. The *silent*
-workers are those that can receive the call and have not confirmed in time (`confirmations.py`).
+A cancellation has two steps, so that many cancellations wait only once: request all, then
+`await_workers`. A request is a row in the database, which each worker confirms when it has read the
+row (`confirmations.py`).
 """
 
 from __future__ import annotations
@@ -40,15 +38,15 @@ CONFIRM_TIMEOUT = 10.0
 
 _TOO_LATE = (TERMINAL - {CallStatus.CANCELLED}) | {CallStatus.WAITING}
 """The statuses of a call that was not cancelled; a waiting one counts only if it is not held."""
-_WITH_STEPS = (CallStatus.WAITING, CallStatus.CANCELLED)
+_MAY_HAVE_STEPS = (CallStatus.WAITING, CallStatus.CANCELLED)
 
 
 def cancel(control: Control, name: str) -> CancelledCall:
     """Cancel a call or canvas, and return the outcome.
 
     Raises:
-        NotFound: it is not even an ID, or it is in none of the account's networks.
-        Refused: it has ended, or its value waits in a join.
+        NotFound: the name matches no call in the account's networks, and is not a whole ID.
+        Refused: the call has ended, or its value waits in a join.
     """
     call_id = request(control, name)
     return outcome(control, call_id, await_workers(control, [call_id]))
@@ -57,12 +55,11 @@ def cancel(control: Control, name: str) -> CancelledCall:
 def request(control: Control, name: str, *, interrupts: bool = True) -> CallId:
     """Request the cancellation of a call or canvas, and return its ID.
 
-    Of a queued call there may be no record yet. Unless it `interrupts`, an attempt that runs may
-    finish.
+    A queued call may have no record yet. Without `interrupts`, a running attempt may finish.
 
     Raises:
-        NotFound: it is not even an ID.
-        Refused: it has ended, or its value waits in a join.
+        NotFound: the name matches no call, and is not a whole ID.
+        Refused: the call has ended, or its value waits in a join.
     """
     control.refuse_readonly()
     call: Call | None = None
@@ -87,10 +84,15 @@ def request(control: Control, name: str, *, interrupts: bool = True) -> CallId:
             remedy = f"flowctl cancel --run {call.id} gives up its failures" if state.failed else ""
             message = f"{refusal.message}, and its run is {state.status}"
             raise Refused(message, remedy=remedy) from refusal
-        if is_waiting or not any(map(_awaits_steps, control.store.traffic.calls.find([call_id]))):
+        if is_waiting or not _has_just_composed(control, call_id):
             raise
-        record(partial(act, is_waiting=True))  # its function has just returned a composition
+        record(partial(act, is_waiting=True))
     return call_id
+
+
+def _has_just_composed(control: Control, call_id: CallId) -> bool:
+    """Return whether the function of a call has returned a composition since the call was read."""
+    return any(map(_awaits_steps, control.store.traffic.calls.find([call_id])))
 
 
 def _awaits_steps(call: Call) -> bool:
@@ -103,7 +105,7 @@ def request_run(control: Control, name: str) -> Cancelled:
     An ID without any record is that of a send whose message is still queued.
 
     Raises:
-        NotFound: it is not even an ID.
+        NotFound: the name matches no call, and is not a whole ID.
     """
     control.refuse_readonly()
     recorded: list[Call] = []
@@ -132,8 +134,8 @@ def _find_queued(control: Control, name: str) -> list[Call]:
         # The cancellation of a token applies to all networks, that of an account only to its own.
         if control.networks:
             raise
-        is_blind = isinstance(error, BrokerUnavailable) or error.remedy == queued.UNSEARCHED
-        _check_locks_of(control, name, None if is_blind else unsearched)
+        was_not_searched = isinstance(error, BrokerUnavailable) or error.remedy == queued.UNSEARCHED
+        _check_locks_of(control, name, None if was_not_searched else unsearched)
         return []
 
 
@@ -151,7 +153,8 @@ def _check_locks_of(control: Control, name: str, networks: set[str] | None) -> N
     """Refuse to cancel a call that may wait in these networks, or in any, if one has a lock."""
     try:
         for lock in control.store.flows.locks():
-            if networks is None or lock.network in networks or (networks and not lock.network):
+            locks_cluster = not lock.network
+            if networks is None or lock.network in networks or (networks and locks_cluster):
                 change_log.check_locks(control, [lock.key], lock.network)
     except Refused as error:
         message = f"cannot find out where call {name} waits, and {error.message}"
@@ -194,16 +197,16 @@ def await_workers(control: Control, requested: Sequence[Request]) -> tuple[str, 
     Returns the workers that did not confirm it.
     """
     until = SystemClock.monotonic() + CONFIRM_TIMEOUT
-    silent = await_silent(control, requested, until)
-    if started := cancel_late_waits(control, requested):
-        silent |= await_silent(control, started, until)
-    return tuple(sorted(silent))
+    unconfirmed = await_silent(control, requested, until)
+    if with_steps := cancel_late_waits(control, requested):
+        unconfirmed |= await_silent(control, with_steps, until)
+    return tuple(sorted(unconfirmed))
 
 
 def cancel_late_waits(control: Control, requested: Sequence[Request]) -> list[CallId]:
     """End the waits that calls have begun before their workers confirmed the cancellation.
 
-    Returns the calls that need a second confirmation: they may have steps, whose keys are newer
+    Returns the calls that need a second confirmation: the cancellations of their steps are newer
     than the request.
     """
     ids = [id_ for request in requested for id_ in _single_calls(request)]
@@ -211,7 +214,7 @@ def cancel_late_waits(control: Control, requested: Sequence[Request]) -> list[Ca
     for call in records:
         if call.status is CallStatus.WAITING:
             _cancel_late_wait(control, call)
-    return [call.id for call in records if call.started_at and call.status in _WITH_STEPS]
+    return [call.id for call in records if call.started_at and call.status in _MAY_HAVE_STEPS]
 
 
 def _single_calls(requested: Request) -> Sequence[CallId]:
@@ -221,7 +224,7 @@ def _single_calls(requested: Request) -> Sequence[CallId]:
 def _cancel_late_wait(control: Control, call: Call) -> None:
     """End the composition or the wait in a join that a call has begun during its cancellation.
 
-    Its own key stops neither of them.
+    The request for the call itself stops neither the composition nor the wait.
     """
     cancels = control.store.traffic.cancels
     with suppress(Refused):  # `outcome` reports that
@@ -231,20 +234,20 @@ def _cancel_late_wait(control: Control, call: Call) -> None:
             cancels.cancel(call.id)
 
 
-def run_outcome(control: Control, gone: Cancelled, silent: tuple[str, ...]) -> Cancelled:
-    """Return what became of a run after its cancellation; `silent` is from `await_workers`."""
-    if gone.was_done:
-        return gone
+def run_outcome(control: Control, cancelled: Cancelled, unconfirmed: tuple[str, ...]) -> Cancelled:
+    """Return what became of a run after its cancellation; `unconfirmed` is from `await_workers`."""
+    if cancelled.was_done:
+        return cancelled
     traffic = control.store.traffic
-    if gone.only is None:
-        cleans_up = _run_cleans_up(control, gone.run_id)
+    if cancelled.only is None:
+        cleans_up = _run_cleans_up(control, cancelled.run_id)
     else:
-        cleans_up = any(_cleans_up(control, call) for call in traffic.calls.find(gone.only))
+        cleans_up = any(_cleans_up(control, call) for call in traffic.calls.find(cancelled.only))
     return replace(
-        gone,
-        unconfirmed=_silent_for(control, gone, silent),
+        cancelled,
+        unconfirmed=_unconfirmed_for(control, cancelled, unconfirmed),
         cleans_up=cleans_up,
-        may_have_run=_may_have_run(control, gone.run_id),
+        may_have_run=_may_have_run(control, cancelled.run_id),
     )
 
 
@@ -272,16 +275,16 @@ def _run_cleans_up(control: Control, run_id: RunId) -> bool:
         return False
     if state.compositions:  # the cancellation has ended all others
         return True
-    unread = traffic.calls.find([group.call for group in state.waits])
-    while unread and not any(call.is_handler for call in unread):
-        unread = traffic.calls.find(sorted({call.parent for call in unread}))
+    ancestors = traffic.calls.find([group.call for group in state.waits])
+    while ancestors and not any(call.is_handler for call in ancestors):
+        ancestors = traffic.calls.find(sorted({call.parent for call in ancestors}))
     with suppress(StateDenied):  # an account that may only call
-        return bool(unread) or any(sent.cleans_up for sent in traffic.runs.unrecorded(run_id))
-    return bool(unread)
+        return bool(ancestors) or any(sent.cleans_up for sent in traffic.runs.unrecorded(run_id))
+    return bool(ancestors)
 
 
-def outcome(control: Control, call_id: CallId, silent: tuple[str, ...] = ()) -> CancelledCall:
-    """Return what became of a call after its cancellation; `silent` is from `await_workers`.
+def outcome(control: Control, call_id: CallId, unconfirmed: tuple[str, ...] = ()) -> CancelledCall:
+    """Return what became of a call after its cancellation; `unconfirmed` is from `await_workers`.
 
     Raises:
         NotFound: it is in none of the account's networks.
@@ -303,11 +306,13 @@ def outcome(control: Control, call_id: CallId, silent: tuple[str, ...] = ()) -> 
                 "with all queued calls"
             ),
         )
-    silent = () if call and is_over(control, call) else _silent_for(control, call_id, silent)
+    unconfirmed = (
+        () if call and is_over(control, call) else _unconfirmed_for(control, call_id, unconfirmed)
+    )
     return CancelledCall(
         id=call_id,
         call=call,
-        unconfirmed=silent,
+        unconfirmed=unconfirmed,
         cleans_up=cleans_up,
         only_in=() if call else check_reach(control, "call", call_id),
         may_have_run=not (call or is_held) and _may_have_run(control, call_id),
@@ -341,9 +346,11 @@ def check_reach(control: Control, kind: str, id_: str) -> tuple[str, ...]:
     return ()
 
 
-def _silent_for(control: Control, requested: Request, silent: Sequence[str]) -> tuple[str, ...]:
-    """Return the silent workers without those that were awaited only for other requests."""
-    return tuple(sorted(Recipients(control).concerned(silent, [requested])))
+def _unconfirmed_for(
+    control: Control, requested: Request, unconfirmed: Sequence[str]
+) -> tuple[str, ...]:
+    """Return the unconfirmed workers, without those that only other requests concern."""
+    return tuple(sorted(Recipients(control).concerned(unconfirmed, [requested])))
 
 
 def _cleans_up(control: Control, call: Call) -> bool:

@@ -72,10 +72,11 @@ MOST_NODES = 100_000
 """The maximum number of nodes of a tree; a segment makes many calls with one node."""
 
 
-class Begun(Struct, frozen=True):
+class PreparedCanvases(Struct, frozen=True):
     """Canvases ready to be sent."""
 
-    items: tuple[Finished, ...]
+    launches: tuple[Finished, ...]
+    """For each canvas, the commit that records its root call and starts it."""
     sockets: tuple[Socket, ...]
     """The sockets that they call."""
     expects_reply: bool = False
@@ -86,7 +87,7 @@ class Begun(Struct, frozen=True):
 
     def ids(self) -> list[CallId]:
         """Return the calls that represent each canvas as a whole."""
-        return [item.call.id for item in self.items]
+        return [launch.call.id for launch in self.launches]
 
 
 def send(
@@ -104,14 +105,14 @@ def send(
     apply. `first` is the position of the first payload among all with that key.
 
     Raises:
-        InvalidInput: the tree cannot be, or it is too large.
+        InvalidInput: the tree is too deep or too large, or otherwise invalid.
         NotFound: there is no such socket.
         Refused: the key belongs to a cancelled canvas, or to other work.
     """
     with sending(control, len(payloads)), needing_database(control, "a composition"):
-        begun = prepare(control, program, payloads, options, network=network, first=first)
-        start(control, begun)
-    return begun.ids()
+        prepared = prepare(control, program, payloads, options, network=network, first=first)
+        start(control, prepared)
+    return prepared.ids()
 
 
 def _is_cancelled(control: Control, call: Call) -> bool:
@@ -131,30 +132,30 @@ def prepare(
     first: int = 0,
     expects_reply: bool = False,
     composed: Composed | None = None,
-) -> Begun:
+) -> PreparedCanvases:
     """Return a canvas for each payload; with `expects_reply`, outcomes are sent to this process.
 
     `composed` is the composition of tasks that `program` belongs to, if any.
 
     Raises:
-        InvalidInput: the tree cannot be, or it is too large.
+        InvalidInput: the tree is too deep or too large, or otherwise invalid.
         NotFound: there is no such socket.
     """
     if options.lifetime:
         remedy = "set `queue: {ttl: ...}` on its tasks"
         raise InvalidInput("a composition cannot expire", remedy=remedy)
-    program, home, known = resolve_canvas(control, whole(program), network)
-    payloads = sendable(control, home, payloads)
+    program, home_network, step_sockets = resolve_canvas(control, whole(program), network)
+    payloads = sendable(control, home_network, payloads)
     now = control.clock.now()
-    reply_to = control.broker.reply_address(home) if expects_reply else ""
-    ids = _ids(control, home, options.key, range(first, first + len(payloads)))
+    reply_to = control.broker.reply_address(home_network) if expects_reply else ""
+    ids = _ids(control, home_network, options.key, range(first, first + len(payloads)))
     name = COMPOSITION if isinstance(program, Guard | Deadline) else name_of(program)
     attributes = run_attributes(options)
     canvases = [
         Canvas(
             id=id_,
             run_id=id_,
-            network=home,
+            network=home_network,
             program=program,
             name=name,
             reply_to=reply_to,
@@ -164,18 +165,18 @@ def prepare(
         )
         for id_ in ids
     ]
-    hide_input = any(socket.spec.hide_input for socket in known)
+    hide_input = any(socket.spec.hide_input for socket in step_sockets)
     launches = [
         _launch(canvas, payload, now, hide_input=hide_input)
         for canvas, payload in zip(canvases, payloads, strict=True)
     ]
     keyed = zip(ids, payloads, strict=True) if options.key else ()
     inputs = {id_: fingerprint_of_canvas(program, payload) for id_, payload in keyed}
-    return Begun(
+    return PreparedCanvases(
         tuple(launches),
-        tuple(known),
+        tuple(step_sockets),
         expects_reply=bool(reply_to),
-        tags=_given_tags(ids, options, home, name),
+        tags=_given_tags(ids, options, home_network, name),
         inputs=inputs,
     )
 
@@ -197,32 +198,33 @@ def _ids(control: Control, network: str, key: str, positions: range) -> list[Cal
     return keys.latest_ids(control, network, key, ids)
 
 
-def start(control: Control, begun: Begun) -> Committed:
+def start(control: Control, prepared: PreparedCanvases) -> Committed:
     """Send canvases; they are durable when this returns.
 
     Raises:
         Refused: their key belongs to cancelled canvases, or to other work.
     """
-    control.may_write(Right.SEND, *{item.call.network for item in begun.items})
-    ended = control.store.traffic.calls.ended_calls(begun.ids()) if begun.inputs else []
-    if len(ended) == len(begun.items) > 0 and all(_is_cancelled(control, call) for call in ended):
+    control.may_write(Right.SEND, *{launch.call.network for launch in prepared.launches})
+    ended = control.store.traffic.calls.ended_calls(prepared.ids()) if prepared.inputs else []
+    have_all_ended = bool(ended) and len(ended) == len(prepared.launches)
+    if have_all_ended and all(_is_cancelled(control, call) for call in ended):
         raise cancelled_key(ended[0].id)
-    has_same_steps = bool(begun.inputs) and canvas_keys.check(
-        control, begun.ids()[0], begun.sockets
+    has_same_steps = bool(prepared.inputs) and canvas_keys.check(
+        control, prepared.ids()[0], prepared.sockets
     )
-    if begun.tags:  # the commit waits for the disk
-        control.store.tags.add_ahead(begun.tags, control.clock.now())
+    if prepared.tags:  # the commit waits for the disk
+        control.store.tags.add_ahead(prepared.tags, control.clock.now())
     try:
-        with committing(begun.ids()):
-            committed = control.store.traffic.recorder.commit(begun.items)
+        with committing(prepared.ids()):
+            committed = control.store.traffic.recorder.commit(prepared.launches)
     except StateUnavailable as error:
-        error.note_send(begun.ids())
+        error.note_send(prepared.ids())
         raise
     first_steps = [step for steps in committed.next_steps.values() for step in steps]
     with suppress(Unavailable):  # they are accepted, and in the outbox
-        _publish(control, first_steps, begun.sockets)
+        _publish(control, first_steps, prepared.sockets)
     if has_same_steps:
-        repeated_keys.check(control, begun.items[0].call.network, begun.inputs)
+        repeated_keys.check(control, prepared.launches[0].call.network, prepared.inputs)
     return committed
 
 
@@ -240,19 +242,26 @@ def _launch(canvas: Canvas, value: Value, now: datetime, *, hide_input: bool) ->
     return Finished(call=root, launch=Launch(canvas=canvas, input=value), given=given)
 
 
-def _publish(control: Control, outgoing: Sequence[Outgoing], known: Sequence[Socket]) -> None:
+def _publish(
+    control: Control, outgoing: Sequence[Outgoing], step_sockets: Sequence[Socket]
+) -> None:
     """Publish recorded messages; those that fail now are sent from the outbox later."""
     for start in range(0, len(outgoing), publishing.BATCH):
-        some = outgoing[start : start + publishing.BATCH]
-        refused = _try_publish(control, some)
+        batch = outgoing[start : start + publishing.BATCH]
+        refused = _try_publish(control, batch)
         if "unroutable" in refused.values():
-            # Nobody has used the queue yet. It is made only now, as it nearly always is there.
+            # The queue does not exist yet. That is rare, so it is declared only now.
             queues.declare(
-                control, [socket_spec for one in known for socket_spec in queues.socket_specs(one)]
+                control,
+                [
+                    socket_spec
+                    for socket in step_sockets
+                    for socket_spec in queues.socket_specs(socket)
+                ],
             )
-            refused = _try_publish(control, some)
+            refused = _try_publish(control, batch)
         control.store.traffic.outbox.mark_sent(
-            [message for message in some if message.message.id not in refused]
+            [message for message in batch if message.message.id not in refused]
         )
 
 
@@ -309,15 +318,17 @@ def resolve_canvas(
                 f"{name} is a network, which cannot be a step of a canvas",
                 remedy="connect it with plugs",
             )
-    homes = {socket.network for socket in targets.values()}
-    if network and network not in homes:  # the sender may know a former name
+    networks = {socket.network for socket in targets.values()}
+    if network and network not in networks:  # the sender may know a former name
         network = control.store.renaming.history().present(queue_prefix(network)).removesuffix(".")
-    home = network or (homes.pop() if len(homes) == 1 else object_names.the_network(control))
+    home_network = network or (
+        networks.pop() if len(networks) == 1 else object_names.the_network(control)
+    )
     named: dict[str, str] = {
-        name: socket.name if socket.network == home else socket.address
+        name: socket.name if socket.network == home_network else socket.address
         for name, socket in targets.items()
     }
-    return rename_sockets(program, named), home, list(targets.values())
+    return rename_sockets(program, named), home_network, list(targets.values())
 
 
 def _address(name: str, network: str) -> str:
@@ -325,7 +336,7 @@ def _address(name: str, network: str) -> str:
 
 
 def check(program: Node) -> None:
-    """Refuse a tree that cannot be.
+    """Refuse an invalid tree.
 
     Raises:
         InvalidInput: it is too deep or too large, or a segment has no size.

@@ -1,8 +1,9 @@
-"""Carries the remote control commands that a Celery application has registered, and their replies.
+"""Carries the remote control commands of a Celery application, and their replies.
 
-Both are entries of the result backend (`portable/celery/entries.py`), with the *message* that
-Celery has serialized: its content type, its encoding and base64. Each deployment has a *mailbox*.
-Its worker empties that, and passes the commands to the process that has sent `worker_ready`.
+Commands and replies are entries of the result backend (`portable/celery/entries.py`). Each has the
+message that Celery has serialized: content type, encoding and base64. A command goes into the
+mailbox of a deployment, whose worker passes the command to the process that has sent
+`worker_ready`.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 Both senders and tasks use it.
 
 Each deployment of a live agent is one of Celery's workers, named `PROCESSOR@HOST`; also an idle one
-without a process. That of beat is none, so that it answers no health check.
+without a process. Beat does not count as a worker, so it does not answer `ping`.
 """
 
 from __future__ import annotations

@@ -34,11 +34,11 @@ def handlers(control: Control, calls: Sequence[Call]) -> list[tuple[Call, Plug]]
     carriers = control.store.traffic.retries.find_reports(ids, ids).keys() - set(ids)
     failed += control.store.traffic.calls.ended_calls(sorted(carriers))
     senders = [call for call in failed if _may_have_used_plugs(call)]
-    places = renamed_queues.present_sockets(control, senders)
+    sockets_by_call = renamed_queues.present_sockets(control, senders)
     return [
         (call, plug)
         for call in senders
-        for plug in plugs.get(places[call.id], ())
+        for plug in plugs.get(sockets_by_call[call.id], ())
         if call.finished_at and plug.created_at <= call.finished_at
     ]
 
@@ -80,9 +80,9 @@ def _plug_warning(control: Control, calls: Sequence[Call]) -> str:
     runs = sorted({call.run_id for call, _ in handled})
     sources = first_of(sorted({plug.spec.source for _, plug in handled}))
     targets = first_of(sorted({plug.spec.target for _, plug in handled}))
-    place = f"run {runs[0][:12]}" if len(runs) == 1 else plural(len(runs), "run")
+    subject = f"run {runs[0][:12]}" if len(runs) == 1 else plural(len(runs), "run")
     return (
-        f"an error plug has already passed the failure of {sources} to {targets}, in {place}; "
+        f"an error plug has already passed the failure of {sources} to {targets}, in {subject}; "
         "a retry does not repeat the earlier steps, even if that has undone them; "
         f"to start from the beginning: flowctl replay {runs[0] if len(runs) == 1 else 'RUN'}"
     )

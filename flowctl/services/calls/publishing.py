@@ -1,8 +1,8 @@
 """Publishes the messages of a sender to the queue of a socket, in confirmed batches.
 
-After an error, each message is *accepted* (the broker has confirmed it), *unconfirmed* (it may have
-arrived) or unsent; the error reports which. To *offer* a message is to give it directly to a
-consumer, which is faster than the queue (`Broker.offer`).
+An error reports the `SendOutcome` of each message: the broker has confirmed the message, may have
+received it, or has not. `Broker.offer` gives a message directly to a consumer, which is faster than
+the queue.
 """
 
 from __future__ import annotations

@@ -65,13 +65,13 @@ class QueuedCall(Struct, frozen=True, kw_only=True):
 
     call: Call
     waits: str = ""
-    """Where it waits, and why; empty if it runs or has ended."""
+    """Where the call waits, and why; empty if the call runs or has ended."""
     given: Value | None = None
     """The input in its message; None if only the record was read, or payloads are hidden."""
 
 
 def find(control: Control, name: str) -> QueuedCall:
-    """Return the call with this id, also one that is queued; a beginning means a call on record.
+    """Return the call with this ID, also a queued one; only a recorded call is found by a prefix.
 
     Raises:
         NotFound: there is none.
@@ -95,7 +95,7 @@ def find(control: Control, name: str) -> QueuedCall:
 
 
 def find_first(control: Control, name: str) -> QueuedCall:
-    """Do the same as `find`; a user who may not read messages also gets the listed queued runs."""
+    """Like `find`; a user who may not read messages also finds the first call of a listed run."""
     try:
         control.may_read_messages(*control.limits())
     except Denied:
@@ -111,12 +111,12 @@ def _find_listed(control: Control, run_id: RunId) -> QueuedCall | None:
         return None
     sockets = {socket.queue: socket for socket in control.store.flows.sockets()}
     if control.settings.broker.startswith("embedded:"):
-        place = backlog.locate_envelope(control, run_id, sockets)
+        located = backlog.locate_envelope(control, run_id, sockets)
     else:
-        place = _locate_by_tag(control, run_id, sockets)
-    if place is None:
+        located = _locate_by_tag(control, run_id, sockets)
+    if located is None:
         return None
-    queue, envelope = place
+    queue, envelope = located
     if envelope.run_id != run_id:
         return None
     empty = Message.first(CallId(run_id), Value(b"", ""))
@@ -132,7 +132,7 @@ def _find_listed(control: Control, run_id: RunId) -> QueuedCall | None:
 def _locate_by_tag(
     control: Control, run_id: RunId, sockets: Mapping[QueueName, Socket]
 ) -> tuple[QueueName, Envelope] | None:
-    """Return the queue to which a run without a record was sent, unless it may have left it."""
+    """Return the queue to which a run without a record was sent, if the run must still be there."""
     sent = control.store.traffic.run_search.tagged_send(run_id)
     if sent is None:
         return None
@@ -156,8 +156,8 @@ def _find_held(control: Control, name: str) -> QueuedCall | None:
         text = _describe_held(control, held)
         return QueuedCall(call=waits.call_of_held(held), waits=text, given=given)
     message = Message.first(CallId(name), Value(b"", ""))
-    place = QueuePosition(queue=queue, message=message, delivered=True)
-    return structs.replace(_describe_queued(control, place, None), given=None)
+    position = QueuePosition(queue=queue, message=message, delivered=True)
+    return structs.replace(_describe_queued(control, position, None), given=None)
 
 
 def _describe_held(control: Control, held: HeldCall) -> str:
@@ -169,7 +169,7 @@ def _describe_held(control: Control, held: HeldCall) -> str:
 def _search(control: Control, name: str) -> QueuedCall:
     """Return a call that was neither recorded nor delayed a moment ago."""
     unsent = stored_calls.unsent_message(control, name)
-    rows = {
+    queue_rows = {
         row.name: row for row in [*queues.list_with_orphans(control), *trash.list_trash(control)]
     }
     outside = QueuePosition(queue=unsent.queue, message=unsent.message) if unsent else None
@@ -180,20 +180,22 @@ def _search(control: Control, name: str) -> QueuedCall:
     for timeout in (0.0,) if is_embedded else _SEARCHES:
         try:
             control.may_read_messages(*control.limits())
-            place = backlog.locate(control, name, rows)
+            position = backlog.locate(control, name, queue_rows)
         except Denied:  # the user may not read queues, but records
-            place = None
+            position = None
             remedy = UNSEARCHED
         if held := _find_held(control, name):
             return held
-        if place:
-            if stored_calls.is_purged_copy(control, place.queue, name):
-                place = structs.replace(place, queue=trashed_queue(place.queue), delivered=True)
-            return _describe_queued(control, place, rows.get(place.queue))
+        if position:
+            if stored_calls.is_purged_copy(control, position.queue, name):
+                position = structs.replace(
+                    position, queue=trashed_queue(position.queue), delivered=True
+                )
+            return _describe_queued(control, position, queue_rows.get(position.queue))
         if call := _await_record(control, name, 0.0 if outside else timeout):
             return QueuedCall(call=call)
         if outside:
-            return _describe_queued(control, outside, rows.get(outside.queue))
+            return _describe_queued(control, outside, queue_rows.get(outside.queue))
     raise NotFound("call", name, remedy=remedy)
 
 
@@ -223,12 +225,12 @@ def delay_of(control: Control, call_id: str) -> str:
 
 
 def _find_delayed(control: Control, timer: Timer) -> QueuedCall:
-    rows = {row.name: row for row in queues.rows_of(control)}
+    queue_rows = {row.name: row for row in queues.rows_of(control)}
     if is_trash(timer.queue):
-        rows = {row.name: row for row in trash.list_trash(control)}
+        queue_rows = {row.name: row for row in trash.list_trash(control)}
     message = structs.replace(timer.message, delayed_until=timer.due_at)
     queued_call = _describe_queued(
-        control, QueuePosition(queue=timer.queue, message=message), rows.get(timer.queue)
+        control, QueuePosition(queue=timer.queue, message=message), queue_rows.get(timer.queue)
     )
     return queued_call if message.content_type else structs.replace(queued_call, given=None)
 
@@ -296,11 +298,11 @@ def _await_record(control: Control, name: str, timeout: float) -> Call | None:
     return recorded[0] if recorded else None
 
 
-def _describe_queued(control: Control, place: QueuePosition, row: QueueRow | None) -> QueuedCall:
-    message = place.message
-    network = row.network if row else network_of(place.queue)
-    socket = _socket(control, place.queue, row, network)
-    status, why = _status_in_queue(control, place, row, network, socket)
+def _describe_queued(control: Control, position: QueuePosition, row: QueueRow | None) -> QueuedCall:
+    message = position.message
+    network = row.network if row else network_of(position.queue)
+    socket = _socket(control, position.queue, row, network)
+    status, why = _status_in_queue(control, position, row, network, socket)
     failure = None
     if status in (CallStatus.FAILED, CallStatus.CANCELLED):
         failure = Failure(type=message.reason or status, message=why)
@@ -314,7 +316,7 @@ def _describe_queued(control: Control, place: QueuePosition, row: QueueRow | Non
         outputs=0,
         failure=failure,
     )
-    (shown,) = hidden_messages.shown(control, place.queue, [message])
+    (shown,) = hidden_messages.shown(control, position.queue, [message])
     return QueuedCall(call=call, waits=why, given=Value(shown.body, shown.content_type))
 
 
@@ -328,24 +330,27 @@ def _socket(control: Control, queue: QueueName, row: QueueRow | None, network: s
 
 
 def _status_in_queue(
-    control: Control, place: QueuePosition, row: QueueRow | None, network: str, socket: str
+    control: Control, position: QueuePosition, row: QueueRow | None, network: str, socket: str
 ) -> tuple[CallStatus, str]:
     role = row.role if row else ""
     if role == "trash":
         return CallStatus.CANCELLED, "a user removed its message: flowctl queue trash"
     if role == "dead":
         return CallStatus.FAILED, f"its message is a dead letter: flowctl queue retry {socket}"
-    if calls.is_dropped(control, [CallId(place.message.id)], Recipient(network, socket)):
+    if calls.is_dropped(control, [CallId(position.message.id)], Recipient(network, socket)):
         return CallStatus.CANCELLED, "a user cancelled it while it was queued"
-    if place.delivered:
-        return CallStatus.QUEUED, f"a worker has received it from {place.queue} and will start it"
-    if place.ahead is None:
-        due_at = place.message.delayed_until
+    if position.delivered:
+        return (
+            CallStatus.QUEUED,
+            f"a worker has received it from {position.queue} and will start it",
+        )
+    if position.ahead is None:
+        due_at = position.message.delayed_until
         until = f" until {clock_time(due_at, 'seconds')}" if due_at else ""
-        return CallStatus.QUEUED, f"its delivery to {place.queue} is delayed{until}"
-    before = f"after {plural(place.ahead, 'message')}" if place.ahead else "first"
+        return CallStatus.QUEUED, f"its delivery to {position.queue} is delayed{until}"
+    before = f"after {plural(position.ahead, 'message')}" if position.ahead else "first"
     why = _unserved_reason(control, network, socket)
-    return CallStatus.QUEUED, f"{before} in {place.queue}" + (f": {why}" if why else "")
+    return CallStatus.QUEUED, f"{before} in {position.queue}" + (f": {why}" if why else "")
 
 
 def _unserved_reason(control: Control, network: str, socket: str) -> str:

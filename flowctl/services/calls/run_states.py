@@ -1,4 +1,4 @@
-"""Reads the state of runs for all interfaces; `model/calls/runs.py` defines it."""
+"""Reads the `RunState` of runs (`model/calls/runs.py`) for all interfaces."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ from flowctl.services.records import call_descent
 
 def send_again(control: Control, old: Call, canvas: Canvas, value: Value) -> CallId:
     """Send the canvas of a call as a new run, with the tags of the old one; return its call."""
-    begun = canvases.prepare(
+    prepared = canvases.prepare(
         control,
         canvas.program,
         [Payload(value.body, value.content_type)],
@@ -24,9 +24,9 @@ def send_again(control: Control, old: Call, canvas: Canvas, value: Value) -> Cal
         network=canvas.network,
         composed=Composed(canvas.program, canvas.values),
     )
-    [launch] = begun.items
+    [launch] = prepared.launches
     launch.call = structs.replace(launch.call, replays=old.id)
-    for socket in begun.sockets[:1]:
+    for socket in prepared.sockets[:1]:
         call_descent.inherit_tags(control, {launch.call.id: old}, socket)
-    canvases.start(control, begun)
+    canvases.start(control, prepared)
     return launch.call.id

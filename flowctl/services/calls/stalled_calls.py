@@ -19,7 +19,7 @@ from flowctl.services.calls import queued
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
 
-Places = Collection[tuple[str, str]]
+ProcessorKeys = Collection[tuple[str, str]]
 """Networks and names of processors."""
 
 
@@ -34,17 +34,19 @@ class StallWatch:
     def check_call(self, call_id: str) -> None:
         """Do the same as `check` for the processor of a queued call."""
 
-        def places() -> Places:
+        def find_processors() -> ProcessorKeys:
             with suppress(NotFound):
                 call = queued.find(self._control, call_id).call
                 if call.status in (CallStatus.QUEUED, CallStatus.RETRYING):
                     return [(call.network, processor_of(call.socket))]
             return []
 
-        self.check(places)
+        self.check(find_processors)
 
-    def check(self, places: Callable[[], Places]) -> None:
-        """Look at the processors that calls wait for; `places` may be slow, and is seldom called.
+    def check(self, find_processors: Callable[[], ProcessorKeys]) -> None:
+        """Look at the processors that calls wait for.
+
+        `find_processors` may be slow, and is seldom called.
 
         Raises:
             Refused: one of them had no executors twice in a row, because of an error or a shortage.
@@ -53,7 +55,7 @@ class StallWatch:
         if now - self._checked_at < waiting.GRACE:
             return
         unable = self._unable_processors()
-        needed = places() if unable else ()
+        needed = find_processors() if unable else ()
         unable = [
             processor for processor in unable if (processor.network, processor.name) in needed
         ]

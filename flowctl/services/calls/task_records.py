@@ -1,7 +1,7 @@
 """Reads and writes the states of Celery tasks for the result backend.
 
-An *entry* is a state that Celery stores itself, such as progress or a saved group
-(`portable/celery/entries.py`). A *record* combines it with the outcome of the task's call.
+The state of a task combines the outcome of its call with the entry that Celery has stored itself,
+such as progress or a saved group (`portable/celery/entries.py`).
 """
 
 from __future__ import annotations

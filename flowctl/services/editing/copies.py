@@ -47,20 +47,20 @@ def copy_processor(control: Control, address: str, target: str) -> Copied:
     """
     control.refuse_readonly()
     original = processors.find(control, address)
-    place = split(control, target)
-    network = place.network if has_network(target) else original.network
+    new_address = split(control, target)
+    network = new_address.network if has_network(target) else original.network
     control.may_write(Right.DEVELOP, network)
     source = control.store.flows.spec(original.network)
-    copy = with_name(original.spec, place.name)
+    copy = with_name(original.spec, new_address.name)
     renamed: dict[str, str] = {}
 
     def change(spec: NetworkSpec) -> NetworkSpec:
-        if any(processor.name == place.name for processor in spec.processors):
+        if any(processor.name == new_address.name for processor in spec.processors):
             raise Conflict(
-                f'processor "{address_of(network, place.name)}" exists',
+                f'processor "{address_of(network, new_address.name)}" exists',
                 remedy="choose another name",
             )
-        plugs = inner_plugs(spec, source, {original.name: place.name})
+        plugs = inner_plugs(spec, source, {original.name: new_address.name})
         given = {old: plug.name for old, plug in plugs.items() if plug.name not in ("", old)}
         renamed.update(given)
         return structs.replace(
@@ -69,7 +69,7 @@ def copy_processor(control: Control, address: str, target: str) -> Copied:
 
     planned = network_edits.edit(control, network, change)
     recipes.apply(control, planned, "copy")
-    return _copy_report(control, network, place.name, (copy,), renamed)
+    return _copy_report(control, network, new_address.name, (copy,), renamed)
 
 
 def copy_network(control: Control, name: str, target: str) -> Copied:

@@ -1,7 +1,7 @@
 """Edit, plan and apply drafts of networks, and find the code of their processors.
 
-A *draft* is a network with edits that a user has made in the cockpit and not applied yet
-(`recipe/editing/draft.py`). `rebase` merges it with what others have changed since it began.
+A `Draft` (`recipe/editing/draft.py`) has the edits that a user has made in the cockpit and not
+applied yet. `rebase` merges a draft with what others have changed since the draft began.
 """
 
 from __future__ import annotations
@@ -28,14 +28,14 @@ from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.networks.recipes import Plan
 
 
-def edit(draft: Draft, words: str, change: Edit) -> Draft:
-    """Return a draft after an edit, which is described by `words`.
+def edit(draft: Draft, description: str, change: Edit) -> Draft:
+    """Return a draft after an edit, which is described by `description`.
 
     Raises:
         RecipeError: the resulting network is invalid.
     """
     spec = network_edits.validate(draft.spec, change(draft.spec))
-    return draft if spec == draft.spec else drafted.record_edit(draft, spec, words)
+    return draft if spec == draft.spec else drafted.record_edit(draft, spec, description)
 
 
 def follow(drafts: DraftStore, present: NetworkSpec, revision: int) -> Draft | None:
@@ -103,7 +103,10 @@ def comment(draft: Draft) -> str:
     """Return what the edits of a draft did, as the comment of the version that it makes."""
     counts = Counter(step.summary for step in draft.steps)
     return first_of(
-        [words if count == 1 else f"{words} ({count} times)" for words, count in counts.items()]
+        [
+            description if count == 1 else f"{description} ({count} times)"
+            for description, count in counts.items()
+        ]
     )
 
 
@@ -112,7 +115,7 @@ def typed_code(processor: str, code: str) -> Source:
     return Source(kind=SourceKind.CODE, code=code, module=default_module(processor))
 
 
-def file_code(place: str) -> Source:
+def file_code(path: str) -> Source:
     """Return the source of a processor whose code is a Python file.
 
     The packages around the file become part of the module's name.
@@ -120,7 +123,7 @@ def file_code(place: str) -> Source:
     Raises:
         InvalidInput: there is no such file, or Python cannot import it.
     """
-    file = expand(place.strip()).absolute()
+    file = expand(path.strip()).absolute()
     if file.suffix != ".py" or not file.is_file():
         raise InvalidInput(f"there is no Python file {file}", remedy="name a file that ends in .py")
     names = [] if file.stem == "__init__" else [file.stem]

@@ -209,6 +209,6 @@ def apply(control: Control, planned: Plan) -> str:
     try:
         return applying.apply(control, planned, "edit").summary
     except Conflict as error:
-        place = save_rejected(recipe_reading.text(planned.recipe), ".yaml")
-        error.remedy = f"edit again; the edited network is in {place}"
+        saved_file = save_rejected(recipe_reading.text(planned.recipe), ".yaml")
+        error.remedy = f"edit again; the edited network is in {saved_file}"
         raise

@@ -1,8 +1,8 @@
-"""The fleet for the leader's jobs; a large one is not read again while nothing happens in it.
+"""The fleet for the leader's jobs; a large fleet is not read again while nothing happens in it.
 
-A large fleet *rests* when only heartbeats and their measurements have changed for some time. Its
-agents are still read each time. The jobs see by the number of the *reading* that all else is as at
-their last run, and skip what they have derived from it.
+If only heartbeats and their measurements have changed for `RESTS_AFTER` seconds, only the agents
+are read. `CachedFleet.reading` then stays the same, and the jobs skip what they derive from the
+rest.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
-"""Cache of all flows, read again only when the revision changed.
+"""Cache of the processors, sockets and plugs of all networks.
 
-The *flows* are the processors, sockets and plugs of all networks. The *revision* is a number in the
-database that increases with each change of the desired state.
+They are read again only when the revision of the desired state has changed.
 """
 
 from __future__ import annotations

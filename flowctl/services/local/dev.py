@@ -63,9 +63,9 @@ class Instance(NamedTuple):
 
 @contextmanager
 def running(
-    place: str, folder: Path, report: Callable[[Status], None], refinement: Refinement
+    location: str, folder: Path, report: Callable[[Status], None], refinement: Refinement
 ) -> Iterator[Instance]:
-    """Run the App or recipe that `place` names in `folder` for a `with` block.
+    """Run the App or recipe that `location` names in `folder` for a `with` block.
 
     `report` is also called from another thread.
 
@@ -77,8 +77,8 @@ def running(
     """
     with ExitStack() as stack:
         empty = stack.enter_context(run_recipe.private_home())  # for modules that open a `Flow`
-        reader = RecipeReader(place, folder, os.environ | empty.environment(), refinement)
-        recipe = _read_when_valid(stack.enter_context(closing(reader)), place, folder, report)
+        reader = RecipeReader(location, folder, os.environ | empty.environment(), refinement)
+        recipe = _read_when_valid(stack.enter_context(closing(reader)), location, folder, report)
         network = recipe.spec.name
         home = dev_instances.home_of(network)
         settings = run_recipe.private_settings(home, os.environ)
@@ -91,9 +91,9 @@ def running(
         if applied and _has_celery_schedules(applied):
             # Read again, so that each entry of Celery's beat keeps its socket of the last session.
             recipe = reader.read(applied=applied) or recipe
-        watcher = Watcher(control.for_user("cli"), reader, recipe, folder / place, report)
+        watcher = Watcher(control.for_user("cli"), reader, recipe, folder / location, report)
         slots = max(local_daemons.default_slots(), run_recipe.needed_slots(recipe.spec))
-        report(Status(f"starting {place}"))
+        report(Status(f"starting {location}"))
         watcher.apply(recipe)  # before the daemons start the code of the last session
         stack.enter_context(
             run_recipe.running_daemons(settings, control, slots=slots, interrupt=True)
@@ -103,13 +103,13 @@ def running(
 
 
 def _read_when_valid(
-    reader: RecipeReader, place: str, folder: Path, report: Callable[[Status], None]
+    reader: RecipeReader, location: str, folder: Path, report: Callable[[Status], None]
 ) -> Recipe:
     """Return the recipe; while its files have an error, report it and wait for a change."""
-    # `place` is a file, `shop.tasks:app`, or has an option first: `--celery shop.tasks:app`.
-    module = place.rpartition(" ")[2].partition(":")[0].replace(".", "/")
+    # `location` is a file, `shop.tasks:app`, or has an option first: `--celery shop.tasks:app`.
+    module = location.rpartition(" ")[2].partition(":")[0].replace(".", "/")
     names = [f"{base}{module}{end}" for base in ("", "src/") for end in (".py", "/__init__.py")]
-    file = next((folder / name for name in (place, *names) if (folder / name).is_file()), None)
+    file = next((folder / name for name in (location, *names) if (folder / name).is_file()), None)
     root = project_around((file.parent if file else folder).resolve())
     shown = ""
 

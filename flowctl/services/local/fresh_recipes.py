@@ -48,13 +48,13 @@ class RecipeReader:
 
     def __init__(
         self,
-        place: str,
+        location: str,
         folder: Path,
         environ: Mapping[str, str],
         refinement: Refinement | None = None,
     ) -> None:
         self._refinement = refinement or Refinement()
-        self._place = place
+        self._place = location
         self._folder = folder
         self._environ = environ
         self._process: subprocess.Popen[bytes] | None = None
@@ -62,8 +62,8 @@ class RecipeReader:
     @property
     def files(self) -> list[Path]:
         """The files that it reads, if its places are files or folders."""
-        places = [self._folder / place for place in (self._place, *self._refinement.files)]
-        return [*places, *(file for place in places for file in place.glob("*.y*ml"))]
+        paths = [self._folder / location for location in (self._place, *self._refinement.files)]
+        return [*paths, *(file for location in paths for file in location.glob("*.y*ml"))]
 
     def prepare(self) -> subprocess.Popen[bytes]:
         """Start the process for the next read, unless it waits already."""
@@ -128,7 +128,7 @@ def explain(error: FlowError) -> str:
     return "; ".join(filter(None, (error.message, error.remedy)))
 
 
-def _main(place: str) -> None:
+def _main(location: str) -> None:
     output = os.fdopen(os.dup(1), "wb")
     os.dup2(2, 1)  # modules may print
     for module in ("parse", "validate"):
@@ -137,7 +137,7 @@ def _main(place: str) -> None:
         request = decoding.decode(line, _Request)
         try:
             found = python_flows.read(
-                [place, *request.refinement.files],
+                [location, *request.refinement.files],
                 variables=request.refinement.variables,
                 is_private=True,
                 applied=lambda _: request.applied,

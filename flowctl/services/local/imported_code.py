@@ -21,13 +21,13 @@ def is_imported(source: Source) -> bool:
         return False
     name = source.module.partition(":")[0]
     if file := getattr(sys.modules.get(name), "__file__", None):
-        places = [file]
+        paths = [file]
     elif locations := _find(name.partition(".")[0]):
-        places = locations
+        paths = locations
     else:
         return False
     folder = Path(source.project, source.path).resolve()
-    return any(Path(place).resolve().is_relative_to(folder) for place in places)
+    return any(Path(path).resolve().is_relative_to(folder) for path in paths)
 
 
 def _find(package: str) -> list[str]:

@@ -65,7 +65,7 @@ def test_{name}():
 
 
 def write_test(
-    control: Control, explained: Sequence[Explanation], place: str, recipe: str = ""
+    control: Control, explained: Sequence[Explanation], location: str, recipe: str = ""
 ) -> str:
     """Write the example of an error into a new file, and return a message.
 
@@ -78,10 +78,10 @@ def write_test(
         InvalidInput: the file cannot be written, or the recipe is not found.
         StateDenied: the account may not read inputs.
     """
-    file = expand(place)
+    file = expand(location)
     if file.suffix != ".py":
         raise InvalidInput(
-            f'"{place}" is not a Python file', remedy="use a name such as test_price.py"
+            f'"{location}" is not a Python file', remedy="use a name such as test_price.py"
         )
     usable = [explanation for explanation in explained if explanation.example]
     if not usable:
@@ -99,8 +99,8 @@ def write_test(
             f"the input of {call.id} is over the limit of {MOST_BYTES >> 20} MiB for a test",
             remedy=f"flowctl try RECIPE --from {call.id} runs it",
         )
-    places = split_layer_names(recipe or control.store.flows.network(network).recipe)
-    loaded = [_recipe(merged, network, file) for merged in places]
+    locations = split_layer_names(recipe or control.store.flows.network(network).recipe)
+    loaded = [_recipe(merged, network, file) for merged in locations]
     address = address_of(original_of(network), socket)  # the test loads no copy
     _create(file, source(explanation, address, self_contained(control, given), *loaded))
     doubt = (
@@ -123,13 +123,15 @@ def _is_caused_by_input(explanation: Explanation) -> bool:
     )
 
 
-def source(explanation: Explanation, socket: str, given: Value, *places: str | Path) -> str:
+def source(explanation: Explanation, socket: str, given: Value, *locations: str | Path) -> str:
     """Return the source of a test; a `Path` of a recipe is relative to the folder of the test."""
     value = _literal(given)
-    is_file = any(isinstance(place, Path) for place in places)
+    is_file = any(isinstance(location, Path) for location in locations)
     recipe = ", ".join(
-        f"Path(__file__).parent / {str(place)!r}" if isinstance(place, Path) else repr(place)
-        for place in places
+        f"Path(__file__).parent / {str(location)!r}"
+        if isinstance(location, Path)
+        else repr(location)
+        for location in locations
     )
     is_crash = explanation.type == "killed"
     imports = ""
@@ -145,7 +147,7 @@ def source(explanation: Explanation, socket: str, given: Value, *places: str | P
         name=re.sub(
             r"[^a-z0-9]+", "_", f"{explanation.socket} raises no {explanation.type}".lower()
         ),
-        recipe=f"[{recipe}]" if places[1:] else recipe,
+        recipe=f"[{recipe}]" if locations[1:] else recipe,
         socket=socket,
         named=", named=True" if given.content_type == ARGUMENTS else "",
     )
@@ -174,17 +176,17 @@ def _literal(given: Value) -> str:
     return pformat(value, width=90, sort_dicts=False).replace("\n", "\n" + " " * len("INPUT = "))
 
 
-def _recipe(place: str, network: str, test: Path) -> str | Path:
+def _recipe(location: str, network: str, test: Path) -> str | Path:
     """Return an application as it is named, or the path of a recipe from the folder of the test."""
-    candidates = [expand(place), Path(Path(place).name)] if place else []
+    candidates = [expand(location), Path(Path(location).name)] if location else []
     for file in candidates:
         if os.path.exists(file):  # noqa: PTH110 - also False for a name that is too long
             return Path(os.path.relpath(file.resolve(), test.resolve().parent))
-    if re.fullmatch(_APPLICATION, place):
-        return place
+    if re.fullmatch(_APPLICATION, location):
+        return location
     raise InvalidInput(
         f"no test was written: the recipe of {network} is not "
-        f"found{place and f' at {printable(place)}'}",
+        f"found{location and f' at {printable(location)}'}",
         remedy=f"name it with --recipe; `flowctl export {network}` prints one",
     )
 

@@ -1,9 +1,4 @@
-"""`flowctl run`: runs a recipe in a private instance to its end, and collects the results.
-
-A *private instance* is a cluster for one command or test, with its database and broker in a folder,
-its *home*. It shares only the cache with the user's cluster. `flowctl dev`, `demo`, trial runs and
-comparisons create theirs here too. A *feed* is the inputs for one socket.
-"""
+"""`flowctl run`: runs a recipe in a private instance to its end, and collects the results."""
 
 from __future__ import annotations
 
@@ -156,10 +151,10 @@ def _remove_leftovers(parent: Path) -> None:
 
 def private_settings(home: Path, environ: Mapping[str, str]) -> Settings:
     """Return the settings of a private home, whatever cluster the environment or project sets."""
-    rest = {key: value for key, value in environ.items() if key not in _MOVED}
+    inherited = {key: value for key, value in environ.items() if key not in _MOVED}
     cache = load(environ).paths.cache  # environments are built once and shared
     private = {"FLOWCTL_HOME": str(home), "FLOWCTL_CACHE": str(cache), "FLOWCTL_CONTEXT": DEFAULT}
-    return load({**rest, **private})
+    return load({**inherited, **private})
 
 
 def inner_plugs(spec: NetworkSpec) -> tuple[PlugSpec, ...]:
@@ -190,8 +185,10 @@ def private_control(settings: Settings, name: str) -> Iterator[Control]:
 
 def sources(spec: NetworkSpec) -> list[str]:
     """Return the start sockets, which have no incoming plugs; without inputs they receive null."""
-    fed = {plug.target for plug in inner_plugs(spec)} | canvases.called_sockets(spec.processors)
-    fed |= {
+    receiving = {plug.target for plug in inner_plugs(spec)} | canvases.called_sockets(
+        spec.processors
+    )
+    receiving |= {
         socket_name(processor_spec.name, COMPLETE)
         for processor_spec in spec.processors
         if processor_spec.canvas
@@ -200,7 +197,8 @@ def sources(spec: NetworkSpec) -> list[str]:
         name
         for processor in spec.processors
         for socket in processor.sockets
-        if (name := socket_name(processor.name, socket.name)) not in fed and socket.schedule is None
+        if (name := socket_name(processor.name, socket.name)) not in receiving
+        and socket.schedule is None
     ]
 
 
@@ -210,18 +208,24 @@ def sinks(spec: NetworkSpec, given: Sequence[SocketInputs] = ()) -> list[str]:
     Sockets that only canvases call are not included; a canvas reports its result once, at its end.
     """
     plugs = inner_plugs(spec)
-    fed = {task_lookup.in_recipes([spec], feed.socket) for feed in given}
-    fed |= {plug.target for plug in plugs}
-    feeding: set[str] = {plug.source for plug in plugs if plug.kind is PlugKind.RESULT}
-    patterns = [processor_spec.name for processor_spec in spec.processors if processor_spec.canvas]
-    fed |= {socket_name(name, COMPLETE) for name in patterns if socket_name(name, START) in fed}
-    feeding |= canvases.called_sockets(spec.processors) - fed
-    feeding |= {socket_name(name, START) for name in patterns}
+    receiving = {task_lookup.in_recipes([spec], socket_inputs.socket) for socket_inputs in given}
+    receiving |= {plug.target for plug in plugs}
+    sending: set[str] = {plug.source for plug in plugs if plug.kind is PlugKind.RESULT}
+    canvas_names = [
+        processor_spec.name for processor_spec in spec.processors if processor_spec.canvas
+    ]
+    receiving |= {
+        socket_name(name, COMPLETE)
+        for name in canvas_names
+        if socket_name(name, START) in receiving
+    }
+    sending |= canvases.called_sockets(spec.processors) - receiving
+    sending |= {socket_name(name, START) for name in canvas_names}
     return [
         name
         for processor in spec.processors
         for socket in processor.sockets
-        if (name := socket_name(processor.name, socket.name)) not in feeding
+        if (name := socket_name(processor.name, socket.name)) not in sending
     ]
 
 
@@ -269,9 +273,13 @@ def prepare(control: Control, recipe: recipe_reading.Recipe) -> recipe_reading.R
         from flowctl.services.access import secret_values  # loads `cryptography`
 
         # A secret belongs to a network, and must be there before the first executor starts.
-        bare = recipe_reading.Recipe(spec=NetworkSpec(name=recipe.spec.name), source=recipe.source)
-        if not any(known.name == bare.spec.name for known in control.store.flows.networks()):
-            recipes.apply(control, recipes.plan(control, bare, warns=False))
+        empty_network = recipe_reading.Recipe(
+            spec=NetworkSpec(name=recipe.spec.name), source=recipe.source
+        )
+        if not any(
+            known.name == empty_network.spec.name for known in control.store.flows.networks()
+        ):
+            recipes.apply(control, recipes.plan(control, empty_network, warns=False))
         secret_values.provide(control, recipe.spec, os.environ)
     return recipe
 
@@ -293,15 +301,20 @@ def execute(
     began = control.clock.monotonic()
     recipe = recipes.as_copy(control, recipe)
     apply(control, recipe)
-    begun = feeds(recipe.spec, given)
+    inputs = feeds(recipe.spec, given)
     run_id = RunId(new_id())
-    for feed in begun:
-        _send(control, address_of(recipe.spec.name, feed.socket), feed.payloads, run_id)
-    has_inputs = any(feed.payloads for feed in begun)
+    for socket_inputs in inputs:
+        _send(
+            control,
+            address_of(recipe.spec.name, socket_inputs.socket),
+            socket_inputs.payloads,
+            run_id,
+        )
+    has_inputs = any(socket_inputs.payloads for socket_inputs in inputs)
     job = started_runs.JobState(control, run_id)
-    look = partial(_check_run, control, recipe.spec, job, on_progress, has_inputs=has_inputs)
+    check = partial(_check_run, control, recipe.spec, job, on_progress, has_inputs=has_inputs)
     try:
-        waiting.until(look, control.clock, timeout=timeout, longest=0.25)
+        waiting.until(check, control.clock, timeout=timeout, longest=0.25)
     except TimedOut:
         # Without inputs only schedules make calls, and the timeout is the regular end.
         if has_inputs:
@@ -356,11 +369,11 @@ def _describe_run(control: Control, spec: NetworkSpec, state: RunState, busy: in
     processors = control.store.flows.processors(spec.name)
     for processor in processors:
         health.refuse_broken(processor)
-    slow = [
+    not_running = [
         processor for processor in processors if processor.status is not ProcessorStatus.RUNNING
     ]
-    if slow and not state.ended:
-        return f"{slow[0].name} is {slow[0].status}"
+    if not_running and not state.ended:
+        return f"{not_running[0].name} is {not_running[0].status}"
     return f"{state.ended} calls ended, {busy} running"
 
 
@@ -372,8 +385,8 @@ def read_results(
     given: Sequence[SocketInputs] = (),
 ) -> RunResults:
     """Return the recorded results of a run that has ended, and of those that it has started."""
-    ends = sinks(spec, given)
-    results: dict[str, list[Result]] = {name: [] for name in ends}
+    end_sockets = sinks(spec, given)
+    results: dict[str, list[Result]] = {name: [] for name in end_sockets}
     records = control.store.traffic.calls
     run_ids = started_runs.find(control, run_id, seconds)
     recorded = [call for id_ in run_ids for call in records.run(id_)]
@@ -381,7 +394,7 @@ def read_results(
     failures: list[Call] = []
     undecided = Counter[str]()
     for id_ in run_ids:
-        for call, result in records.results_of(id_, ends):
+        for call, result in records.results_of(id_, end_sockets):
             if call.id not in steps:
                 results.setdefault(call.socket, []).append(result)
         failed = CallFilter(run_id=id_, status=(CallStatus.FAILED,), limit=_LISTED, ascending=True)
@@ -427,17 +440,17 @@ def running_daemons(
     request = local_daemons.StartRequest(
         agents=("local",), slots=slots, environment={**environment}
     )
-    members = local_daemons.start(settings, request, detached=False)
+    daemons = local_daemons.start(settings, request, detached=False)
     force = interrupt
     try:
-        local_daemons.await_ready(control, members)
+        local_daemons.await_ready(control, daemons)
         yield control
     except BaseException:
         # Results of calls that still run are not used, so do not wait for them.
         force = True
         raise
     finally:
-        local_daemons.stop(settings.paths, members, control.clock, force=force)
+        local_daemons.stop(settings.paths, daemons, control.clock, force=force)
         end_workers(settings.paths.run)
 
 

@@ -154,13 +154,17 @@ def _payload(call: Call, given: Value) -> Payload:
 def known_inputs(control: Control, network: str, socket: str) -> list[KnownInput]:
     """Return the inputs of messages that wait for a socket, and of its latest calls."""
     flows = control.store.flows
-    places = [(known.queue, "") for known in flows.sockets(network) if known.name == socket]
-    places += [
+    inbound = [(known.queue, "") for known in flows.sockets(network) if known.name == socket]
+    inbound += [
         (plug.queue, plug.spec.argument)
         for plug in flows.plugs(network)
         if plug.spec.target == socket and not plug.spec.gather
     ]
-    waiting = [queued_input for place in places for queued_input in _queued_inputs(control, *place)]
+    waiting = [
+        queued_input
+        for queue_and_argument in inbound
+        for queued_input in _queued_inputs(control, *queue_and_argument)
+    ]
     return [*waiting, *_recorded_inputs(control, network, socket)]
 
 

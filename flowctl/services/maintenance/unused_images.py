@@ -1,11 +1,9 @@
 """Removal of unused container images by the agents of all hosts, on request.
 
-Agents remove an image after a week without use. Every account may send requests to agents, so they
-only list the images, unless there is an order for the request among the retention times, which only
-administrators can write.
-
-The *order* is a temporary retention time of the kind `images REQUEST_ID`. `collect` writes it, and
-the agent looks it up with `ordered_age`.
+Agents remove an image after a week without use. Every account may send requests to agents, so a
+request alone only lists the images. To permit their removal, `collect` writes a temporary retention
+time of the kind `images REQUEST_ID`, which only administrators can do. The agent reads that
+permission with `permitted_age`.
 """
 
 from __future__ import annotations
@@ -76,23 +74,25 @@ def collect(control: Control, age: float, *, is_dry_run: bool = False) -> Unused
     )
     if not is_dry_run:
         control.may_write()
-        order = Age(kind=_order(request.id), seconds=age, who=control.who or "unknown")
-        control.store.retention.set_age(order)
+        permission = Age(
+            kind=_permission_kind(request.id), seconds=age, who=control.who or "unknown"
+        )
+        control.store.retention.set_age(permission)
     try:
         answers = from_agents(request, queried, ANSWER_TIMEOUT)
     finally:
         if not is_dry_run:
-            control.store.retention.take_back(_order(request.id))
+            control.store.retention.take_back(_permission_kind(request.id))
     images = {(answer.place, image) for answer in answers for image in answer.images}
     silent = queried - {answer.agent for answer in answers}
     return Unused(count=len(images), silent=tuple(sorted(silent)))
 
 
-def ordered_age(control: Control, request: str) -> float:
-    """Return the age of the images to remove; 0 if no administrator ordered it for this request."""
+def permitted_age(control: Control, request: str) -> float:
+    """Return the age of the images to remove; 0 if no administrator permitted this request."""
     ages = {age.kind: age.seconds for age in control.store.retention.ages()}
-    return ages.get(_order(request), 0.0)
+    return ages.get(_permission_kind(request), 0.0)
 
 
-def _order(request: str) -> str:
+def _permission_kind(request: str) -> str:
     return f"{KIND} {request}"

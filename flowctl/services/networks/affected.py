@@ -1,10 +1,7 @@
-"""What a change of a network affects.
-
-These are the queues that lose their consumer, and the work of changed processors.
+"""What a change of a network affects: the work of processors, and queues that lose their consumer.
 
 `Changes` use the names that processors have after the change, whereas queues and records still have
-the *present* ones. *Copies* are the processors of another network that this one uses as a processor
-(`model/networks/embedding.py`).
+the names from before the change.
 """
 
 from __future__ import annotations

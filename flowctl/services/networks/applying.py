@@ -308,8 +308,8 @@ def by_dependency(plans: Sequence[Plan]) -> list[Plan]:
     while ready := sorter.get_ready():
         order += ready
         sorter.done(*ready)
-    places = {name: place for place, name in enumerate(order)}
-    return sorted(plans, key=lambda plan: places.get(plan.changes.network, len(places)))
+    positions = {name: position for position, name in enumerate(order)}
+    return sorted(plans, key=lambda plan: positions.get(plan.changes.network, len(positions)))
 
 
 def _other_networks(spec: object) -> set[str]:

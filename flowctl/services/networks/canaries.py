@@ -1,9 +1,8 @@
 """Plans with a canary, and the two ends of a rollout.
 
-In a *rollout*, the new code of some processors, the *canary*, gets a share of the new runs, while
-the previous code runs the others (`model/cluster/rollouts.py`). It ends when a user or the
-scheduler *promotes* or *withdraws* the canary. The scheduler passes its `term` as leader, so that a
-former leader cannot decide.
+The canary gets a share of the new runs, and the previous code gets the other runs
+(`model/cluster/rollouts.py`). A rollout ends when a user or the scheduler promotes or withdraws the
+canary. The scheduler passes its `term`, so that a former leader cannot decide.
 """
 
 from __future__ import annotations

@@ -267,8 +267,8 @@ class _Search:
             queue = queue_of(self._target.name, SocketName(plug.target))
             parameters = self._changed.get(queue, ())
             if parameter := waiting_values.plugged_parameter(plug.argument, parameters):
-                place = (0, *indexes) if plug.gather else indexes
-                self._note(queue, run, waiting_values.value_misfit(body, parameter, place))
+                input_indexes = (0, *indexes) if plug.gather else indexes
+                self._note(queue, run, waiting_values.value_misfit(body, parameter, input_indexes))
 
     def _plugs_from(self, source: QueueName) -> Iterator[PlugSpec]:
         queue = source and self._present(source)

@@ -37,16 +37,16 @@ _CI_JOBS = (
 
 def with_checkout(recipe: Recipe) -> Recipe:
     """Return a recipe with the commit of its files, or with a warning if git cannot read it."""
-    places = [*_code_folders(recipe.spec), *_recipe_files(recipe)]
-    if not places:
+    paths = [*_code_folders(recipe.spec), *_recipe_files(recipe)]
+    if not paths:
         return recipe
-    roots = (folder for folder in (places[0], *places[0].parents) if _has_git(folder))
+    roots = (folder for folder in (paths[0], *paths[0].parents) if _has_git(folder))
     if (root := next(roots, None)) is None:
-        return replace(recipe, checkout=_of_ci_job(places[0]))
+        return replace(recipe, checkout=_of_ci_job(paths[0]))
     try:
-        return replace(recipe, checkout=_read(root, places, recipe.spec))
+        return replace(recipe, checkout=_read(root, paths, recipe.spec))
     except InvalidInput as error:
-        checkout = _of_ci_job(places[0])
+        checkout = _of_ci_job(paths[0])
         if checkout and checkout.at:
             return replace(recipe, checkout=checkout)
         warning = f"cannot check that this commit is not older than the live one: {error.message}"
@@ -73,9 +73,9 @@ def _recipe_files(recipe: Recipe) -> Iterator[Path]:
     return (Path(name).resolve() for name in names if os.path.isfile(name))  # noqa: PTH113
 
 
-def _read(root: Path, places: Sequence[Path], spec: NetworkSpec) -> Checkout | None:
+def _read(root: Path, paths: Sequence[Path], spec: NetworkSpec) -> Checkout | None:
     """Return the checkout of a repository; None if it has no commit, or none of these files."""
-    inside = [str(place) for place in dict.fromkeys(places) if place.is_relative_to(root)]
+    inside = [str(path) for path in dict.fromkeys(paths) if path.is_relative_to(root)]
     listed = _git(root, "ls-files", "-z", "--recurse-submodules", "--", *inside)
     tracked = {f"{root}/{name}" for name in listed.split("\0") if name}
     commits = _git(root, "rev-list", "--ignore-missing", f"-n{_ANCESTORS}", "HEAD", "--").split()
@@ -86,7 +86,7 @@ def _read(root: Path, places: Sequence[Path], spec: NetworkSpec) -> Checkout | N
     parents = re.findall(r"^parent (\w+)", header, re.MULTILINE)
     time = re.search(r"^committer .* (\d{1,11}) \S+$", header, re.MULTILINE)
     changed = _git(root, "status", "--porcelain", "--untracked-files=no", "--", *inside)
-    files = {str(place) for place in places if place.is_file()}
+    files = {str(path) for path in paths if path.is_file()}
     return Checkout(
         commit=commits[0],
         at=datetime.fromtimestamp(int(time[1]), UTC) if time else None,
@@ -115,7 +115,7 @@ def _uploaded_files(spec: NetworkSpec) -> Iterator[str]:
             yield from (path for path, _status in file_statuses(folder, exclude, private))
 
 
-def _git(root: Path, *words: str) -> str:
+def _git(root: Path, *arguments: str) -> str:
     """Return the output of git.
 
     Raises:
@@ -123,7 +123,7 @@ def _git(root: Path, *words: str) -> str:
     """
     try:
         process = subprocess.run(
-            ["git", "--literal-pathspecs", "--no-optional-locks", *words],
+            ["git", "--literal-pathspecs", "--no-optional-locks", *arguments],
             cwd=root,
             env=git_environment(),
             stdin=subprocess.DEVNULL,
@@ -140,11 +140,11 @@ def _git(root: Path, *words: str) -> str:
     return os.fsdecode(process.stdout)
 
 
-def _of_ci_job(place: Path) -> Checkout | None:
+def _of_ci_job(path: Path) -> Checkout | None:
     """Return the commit of the running CI job, if its folder contains a path."""
     for names in _CI_JOBS:
         folder, commit, time = (os.environ.get(name, "") for name in names)
-        if folder and _COMMIT.fullmatch(commit) and place.is_relative_to(Path(folder).resolve()):
+        if folder and _COMMIT.fullmatch(commit) and path.is_relative_to(Path(folder).resolve()):
             with suppress(ValueError):
                 return Checkout(commit=commit, at=datetime.fromisoformat(time).astimezone(UTC))
             return Checkout(commit=commit)

@@ -1,8 +1,8 @@
 """Networks that are used as processors: calls of their open sockets.
 
-The network that uses another one has *copies* of its processors (`model/networks/embedding.py`);
-the `user` is the processor that stands for them. A call enters at a copied socket, the *entry*. Its
-result is the first one of an *exit*, a socket whose results leave the used network.
+The processor `user` stands for the copied processors of the used network
+(`model/networks/embedding.py`). A call enters at a copied socket, an `EntrySocket`. The result of
+the call is the first result that leaves the used network, at one of the `exits` of that socket.
 """
 
 from __future__ import annotations

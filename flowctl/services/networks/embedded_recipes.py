@@ -63,8 +63,8 @@ def _applied_spec(control: Control, name: str) -> NetworkSpec | None:
 
 def _expand(recipe: Recipe, networks: Networks) -> NetworkSpec:
     notes = Notes()
-    for path, place in recipe.places.items():
-        notes.mark(path, place)
+    for path, position in recipe.places.items():
+        notes.mark(path, position)
     paths = [
         recipe.plug_paths.get(plug_name(plug), f"plugs[{plug_name(plug)}]")
         for plug in (recipe.spec.plugs if recipe.plug_paths else ())

@@ -1,7 +1,6 @@
-"""Outdated copies of networks that are used as processors: why they are, and their update.
+"""Finds and updates the outdated copies of networks that are used as processors.
 
-A network has *copies* of the processors and plugs of each network that it uses
-(`model/networks/embedding.py`).
+`model/networks/embedding.py` makes these copies of processors and plugs.
 """
 
 from __future__ import annotations

@@ -26,6 +26,6 @@ def list_plugs(control: Control, network: str = "") -> list[Plug]:
 def ends(control: Control, plug: Plug) -> tuple[Socket, Socket]:
     """Return the sockets at both ends of a plug."""
     flows = control.store.flows
-    places = (place_of(plug.network, end) for end in (plug.spec.source, plug.spec.target))
-    source, target = (flows.socket(name, network) for network, name in places)
+    ends = (place_of(plug.network, end) for end in (plug.spec.source, plug.spec.target))
+    source, target = (flows.socket(name, network) for network, name in ends)
     return source, target

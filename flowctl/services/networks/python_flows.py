@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 _PROJECT_MARKS = ("pyproject.toml", "requirements.txt", ".git")
 _APPLICATION = re.compile(r"--(celery|django) (.*)", re.DOTALL)
 
-Place = str | PathLike[str] | NetworkSpec | App | type
+RecipeLocation = str | PathLike[str] | NetworkSpec | App | type
 """`module:app`, `--celery APP`, a recipe file or folder, or an object that declares a network."""
 
 
@@ -60,25 +60,25 @@ class _AppLayer(Layer):
     """The number of its plugs."""
 
 
-def place_of(place: str, *, celery: str | Sequence[str] = "", django: str = "") -> str:
-    """Return what `read` takes for a place, or for one or both applications; empty for none.
+def place_of(location: str, *, celery: str | Sequence[str] = "", django: str = "") -> str:
+    """Return what `read` takes for a location, or for one or both applications; empty for none.
 
     >>> place_of("", celery="proj.celery:app")
     '--celery proj.celery:app'
 
     Raises:
-        InvalidInput: a place and an application are given.
+        InvalidInput: a location and an application are given.
     """
     celery = celery if isinstance(celery, str) else "\n".join(celery)
     options = filter(None, (celery and f"--celery {celery}", django and f"--django {django}"))
-    given = [*filter(None, (place, " ".join(options)))]
+    given = [*filter(None, (location, " ".join(options)))]
     if given[1:]:
         raise InvalidInput(f"which recipe: {' or '.join(given)}?", remedy="name one")
     return "".join(given)
 
 
 def read(
-    places: Place | Sequence[Place],
+    locations: RecipeLocation | Sequence[RecipeLocation],
     *,
     variables: Mapping[str, str] = MappingProxyType({}),
     stdin: bytes = b"",
@@ -98,16 +98,20 @@ def read(
     """
     if control:
         applied = partial(recipes.find_applied, control)
-    given = [places] if isinstance(places, str) or not isinstance(places, Sequence) else places
+    given = (
+        [locations]
+        if isinstance(locations, str) or not isinstance(locations, Sequence)
+        else locations
+    )
     if not given:
         raise InvalidInput("no app or recipe given")
     outside = recipe_reading.outside_with(variables)
     if isinstance(given[0], str) and (named := _APPLICATION.fullmatch(given[0])):
-        files = [layer for place in given[1:] for layer in _layers(place, stdin)]
+        files = [layer for location in given[1:] for layer in _layers(location, stdin)]
         discovery = _discovery(control, applied, is_private=is_private, warns=warns)
         found = [_application(named[1], named[2], discovery, files, outside)]
     else:
-        networks = by_network((_layers(place, stdin) for place in given), outside)
+        networks = by_network((_layers(location, stdin) for location in given), outside)
         found = [_complete(layers, outside, applied, warns=warns) for layers in networks]
     for name in sorted(variables.keys() - outside.known):
         by_lower_case = {known.lower(): known for known in outside.known}
@@ -117,21 +121,21 @@ def read(
     return found
 
 
-def _layers(place: Place, stdin: bytes) -> list[Layer]:
-    if isinstance(place, NetworkSpec):
+def _layers(location: RecipeLocation, stdin: bytes) -> list[Layer]:
+    if isinstance(location, NetworkSpec):
         from flowctl.recipe.load.dump import recipe_values
 
-        return [recipe_reading.layer_of(recipe_values(place), "program")]
-    if isinstance(place, App | type):
-        return [_declared_layer(place)]
-    place = str(place)
-    module = place.removesuffix(".py")
-    if Path(f"{module}.py").is_file() and (module != place or not Path(place).exists()):
+        return [recipe_reading.layer_of(recipe_values(location), "program")]
+    if isinstance(location, App | type):
+        return [_declared_layer(location)]
+    location = str(location)
+    module = location.removesuffix(".py")
+    if Path(f"{module}.py").is_file() and (module != location or not Path(location).exists()):
         remedy = f"add the name of its App, as in {module.replace('/', '.')}:app"
-        raise InvalidInput(f"{place} is a Python module", remedy=remedy)
-    if re.fullmatch(r"[\w./]+:\w+", place) and not Path(place).exists():
-        return [_imported_layer(place)]
-    return recipe_reading.read_layers(place, stdin)
+        raise InvalidInput(f"{location} is a Python module", remedy=remedy)
+    if re.fullmatch(r"[\w./]+:\w+", location) and not Path(location).exists():
+        return [_imported_layer(location)]
+    return recipe_reading.read_layers(location, stdin)
 
 
 def _complete(
@@ -205,7 +209,7 @@ def _application(
     return recipe_reading.with_findings(named, discovery)
 
 
-def load(place: str, *, warns: bool = True) -> Recipe:
+def load(location: str, *, warns: bool = True) -> Recipe:
     """Return the recipe of `module:app` or `module:Class`.
 
     The module is searched in the current directory first.
@@ -215,21 +219,25 @@ def load(place: str, *, warns: bool = True) -> Recipe:
             decorators.
         RecipeError: its declarations are invalid.
     """
-    return _complete([_imported_layer(place)], recipe_reading.outside_with({}), None, warns=warns)
+    return _complete(
+        [_imported_layer(location)], recipe_reading.outside_with({}), None, warns=warns
+    )
 
 
-def _imported_layer(place: str) -> Layer:
-    module_name, colon, name = place.partition(":")
+def _imported_layer(location: str) -> Layer:
+    module_name, colon, name = location.partition(":")
     if not (module_name and colon and name):
         remedy = "write module:app or module:Class"
-        raise InvalidInput(f'"{place}" does not name a class or an App', remedy=remedy)
+        raise InvalidInput(f'"{location}" does not name a class or an App', remedy=remedy)
     with _importing_from(Path.cwd(), Path.cwd() / "src"), sending.installed(sending.Refusing()):
         module = _import_module(module_name.removesuffix(".py").replace("/", "."))
         declared = getattr(module, name, None)
         if isinstance(declared, App | type):
             return _declared_layer(declared)
     if any(kind.__module__ == "celery.app.base" for kind in type(declared).__mro__):
-        raise InvalidInput(f"{place} is a Celery application", remedy=f"write --celery {place}")
+        raise InvalidInput(
+            f"{location} is a Celery application", remedy=f"write --celery {location}"
+        )
     apps = [key for key, value in vars(module).items() if isinstance(value, App)]
     classes = [key for key, value in vars(module).items() if isinstance(value, type)]
     near = nearest(name, apps + classes) or next(iter(apps), "")
@@ -316,12 +324,12 @@ def _format_error(error: BaseException) -> str:
     files = [(Path(frame.filename), frame.lineno) for frame in frames]
     if isinstance(error, SyntaxError):
         files.append((Path(error.filename or ""), error.lineno))
-    places = [
+    locations = [
         f" ({file.relative_to(Path.cwd())}:{line})"
         for file, line in files
         if file.is_relative_to(Path.cwd()) and "site-packages" not in file.parts
     ]
-    return traceback.format_exception_only(error)[-1].strip() + "".join(places[-1:])
+    return traceback.format_exception_only(error)[-1].strip() + "".join(locations[-1:])
 
 
 def _remedy(name: str, error: BaseException) -> str:

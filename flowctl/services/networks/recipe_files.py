@@ -72,7 +72,7 @@ def source_file(network: Network) -> str:
     return first if first.endswith(_RECIPES) else ""
 
 
-def plan_change(draft: Draft, place: str) -> FileChange:
+def plan_change(draft: Draft, path: str) -> FileChange:
     """Return the change that adds the edits of a draft to a recipe file; nothing is written.
 
     What the file contains besides, also if it is not applied yet, is kept.
@@ -82,7 +82,7 @@ def plan_change(draft: Draft, place: str) -> FileChange:
         Conflict: the file changes what the draft changes too.
         Refused: it is the recipe of another network, or cannot be changed line by line.
     """
-    file = expand(place)
+    file = expand(path)
     text = _text_of(file)
     folder = file.absolute().parent
     present = recipe_reading.parse_recipe(text, str(file), folder).spec

@@ -76,7 +76,7 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def read(
-    place: str, *, stdin: bytes = b"", applied: FindApplied | None = None, warns: bool = True
+    location: str, *, stdin: bytes = b"", applied: FindApplied | None = None, warns: bool = True
 ) -> list[Recipe]:
     """Read the recipe in a file, all recipes in a folder, or for `-` the recipe in `stdin`.
 
@@ -90,7 +90,7 @@ def read(
     from flowctl.recipe.load.layers import by_network
 
     outside = outside_with({})
-    networks = by_network([read_layers(place, stdin)], outside)
+    networks = by_network([read_layers(location, stdin)], outside)
     return [complete(layers, outside, applied=applied, warns=warns) for layers in networks]
 
 
@@ -101,16 +101,18 @@ def outside_with(given: Mapping[str, str]) -> Outside:
     return Outside(given, os.environ)
 
 
-def read_layers(place: str, stdin: bytes = b"") -> list[Layer]:
+def read_layers(location: str, stdin: bytes = b"") -> list[Layer]:
     """Return the layer of a file or of `-`, or those of a folder in the order of their names."""
     from flowctl.recipe.load.parse import read_layer
 
-    if place == "-":
+    if location == "-":
         return [read_layer(_decode(stdin, "stdin"), "stdin", str(Path.cwd()))]
-    path = Path(place)
+    path = Path(location)
     files = sorted(_recipes_in(path)) if path.is_dir() else [path]
     if not files:
-        raise InvalidInput(f"no recipe in {place}", remedy="names of recipes end in .yaml or .yml")
+        raise InvalidInput(
+            f"no recipe in {location}", remedy="names of recipes end in .yaml or .yml"
+        )
     return [read_layer(_read_file(file), str(file), str(file.absolute().parent)) for file in files]
 
 
@@ -140,7 +142,7 @@ def with_findings(recipe: Recipe, discovery: Discovery) -> Recipe:
     )
 
 
-def convert(place: str, *, stdin: bytes = b"") -> Converted:
+def convert(location: str, *, stdin: bytes = b"") -> Converted:
     """Convert the network description for PYFI in a file, or for `-` in `stdin`, to a recipe.
 
     Raises:
@@ -150,8 +152,8 @@ def convert(place: str, *, stdin: bytes = b"") -> Converted:
     from flowctl.recipe.pyfi.convert import convert
     from flowctl.services.sources import git_code
 
-    source = "stdin" if place == "-" else place
-    text = _decode(stdin, source) if place == "-" else _read_file(Path(place))
+    source = "stdin" if location == "-" else location
+    text = _decode(stdin, source) if location == "-" else _read_file(Path(location))
     return convert(text, source=source, read_code=git_code.read_module)
 
 
@@ -208,15 +210,15 @@ def from_layers(
         spec = with_comments(spec, *commented)
     files = {layer.source for layer in layers if layer.text}
     uses_networks = any(processor.network for processor in spec.processors)
-    places = {
-        path: place if place.source in files else Position(0, 0, place.source)
-        for path, place in (parsed.places.items() if uses_networks else ())
+    positions = {
+        path: position if position.source in files else Position(0, 0, position.source)
+        for path, position in (parsed.places.items() if uses_networks else ())
     }
     return Recipe(
         spec=spec,
         source=parse.source_of(layers),
-        places=places,
-        plug_paths=dict(parsed.plug_paths) if places else {},
+        places=positions,
+        plug_paths=dict(parsed.plug_paths) if positions else {},
         resumed=parse.resumed_sockets(parsed.document),
         has_pages=child(parsed.document, "pages") is not None,
         warnings=parsed.warnings,

@@ -129,7 +129,7 @@ def plan(
     extensions.check_names(control, recipe.spec, stored, recipe.source)
     code = PlannedCode(control, origin, recipe_reading.source_text, warns=warns)
     projects = ProjectCode(control, recipe.spec, recipe.blobs, warns=warns)
-    spec = code.fix(recipe.spec, stored, projects)
+    spec = code.pin(recipe.spec, stored, projects)
     files = env_files.plan(
         control,
         spec,

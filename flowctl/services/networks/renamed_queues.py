@@ -232,13 +232,13 @@ def present_sockets(
     The record of a call keeps the names of its time.
     """
     history = control.store.renaming.history()
-    places = {}
+    sockets_by_call = {}
     for call in calls:
         named_at = call.received_at or call.finished_at or call.sent_at
         name = history.present(queue_of(call.network, call.socket), named_at)
         network, socket = split_queue(name)
-        places[call.id] = network, socket
-    return places
+        sockets_by_call[call.id] = network, socket
+    return sockets_by_call
 
 
 def times(control: Control) -> list[datetime]:

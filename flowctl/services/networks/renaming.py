@@ -104,9 +104,9 @@ def reverse(control: Control, entry: Entry, made: Entry, *, again: bool) -> str:
 
 
 def _carry_out(control: Control, network: str, kind: str, old: str, new: str) -> None:
-    place = address_prefix(network) if kind == "processor" else ""
+    prefix = address_prefix(network) if kind == "processor" else ""
     entry = change_log.entry_of(
-        control, "rename", f"flowctl rename {kind} {place}{old} {new}", network
+        control, "rename", f"flowctl rename {kind} {prefix}{old} {new}", network
     )
     change = Difference(kind=KIND, name=f"{kind}/{new}", before=old, after=new)
     objects = (f"{kind}/{old}", f"{kind}/{new}")

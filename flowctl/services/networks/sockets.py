@@ -206,10 +206,10 @@ def of_function(control: Control, module: str, task: str, network: str = "") -> 
     sockets = originals_first(control.store.flows.sockets(named), attrgetter("network"))
     for socket in sorted(sockets, key=attrgetter("network", "name")):
         other, _, function = socket.spec.task.rpartition(":")
-        place = other or modules.get((socket.network, socket.processor), "")
-        if function == task and module in (place, place.partition(":")[0]):
+        module_path = other or modules.get((socket.network, socket.processor), "")
+        if function == task and module in (module_path, module_path.partition(":")[0]):
             return socket
-        known.append(f"{place}.{function}")
+        known.append(f"{module_path}.{function}")
     name = f"{module}.{task}"
     raise NotFound("function", name, near=nearest(name, known), remedy="flowctl ls sockets")
 
@@ -225,14 +225,14 @@ def of_applications(control: Control, framework: str) -> dict[str, dict[str, Soc
     They are keyed by network and name.
     """
     reader = control.store.sockets
-    places = reader.application_processors(framework)
+    processors = reader.application_processors(framework)
     return {
         network: {
             socket.name: socket
             for socket in reader.matching(network=network)
-            if (network, socket.processor) in places
+            if (network, socket.processor) in processors
         }
-        for network in {network for network, _ in places}
+        for network in {network for network, _ in processors}
     }
 
 

@@ -16,18 +16,18 @@ from flowctl.services.networks.recipe_reading import source_text
 from flowctl.services.networks.recipes import module_text
 
 
-def list_functions(control: Control, place: str) -> list[Function]:
+def list_functions(control: Control, address: str) -> list[Function]:
     """Return the functions that a socket may run, from the source of a processor or of a socket's.
 
     Raises:
         NotFound: there is no such processor, or its source is not available here.
         InvalidInput: it is not Python.
     """
-    name = place.removeprefix("processor/")
+    name = address.removeprefix("processor/")
     try:
         processor = processors.find(control, name)
     except NotFound:
-        socket = sockets.find(control, place.removeprefix("socket/"))
+        socket = sockets.find(control, address.removeprefix("socket/"))
         processor = processors.find(control, address_of(socket.network, socket.processor))
     text = module_text(control, processor.network, processor.spec.source)
     if text is None:
@@ -40,15 +40,15 @@ def list_functions(control: Control, place: str) -> list[Function]:
 
 
 @ssh_calls.on_client
-def in_file(place: str) -> list[Function]:
+def in_file(location: str) -> list[Function]:
     """Return the functions of a Python file, or of a class in it: `FILE.py:Class`.
 
     Raises:
         NotFound: there is no such file.
         InvalidInput: it is not Python.
     """
-    ssh_calls.require_named(place)
-    file, _, cls = place.partition(":")
+    ssh_calls.require_named(location)
+    file, _, cls = location.partition(":")
     text = source_text(str(Path(file).absolute()))
     if text is None:
         raise NotFound("file", file)

@@ -124,31 +124,41 @@ def find(control: Control, text: str) -> Version:
     Raises:
         NotFound: there is no such version, or it has expired.
     """
-    place = _versioned_address(control, text)
-    if not place.number:
-        raise NotFound("version", str(place), remedy=f"flowctl versions {place.network}")
+    version_address = _versioned_address(control, text)
+    if not version_address.number:
+        raise NotFound(
+            "version", str(version_address), remedy=f"flowctl versions {version_address.network}"
+        )
     # Newest first: the last entry is the change that made the version.
-    present, changed = control.store.journal.since_version(place.network, place.number)
-    before, after = (_without(place.network, present, part) for part in (changed, changed[:-1]))
+    present, changed = control.store.journal.since_version(
+        version_address.network, version_address.number
+    )
+    before, after = (
+        _without(version_address.network, present, part) for part in (changed, changed[:-1])
+    )
     return Version(
-        name=str(place),
+        name=str(version_address),
         entry=changed[-1],
-        changes=_changes(place, before, after),
-        later=_changes(place, after, present),
+        changes=_changes(version_address, before, after),
+        later=_changes(version_address, after, present),
     )
 
 
-def spec(control: Control, place: VersionAddress) -> NetworkSpec | None:
+def spec(control: Control, version_address: VersionAddress) -> NetworkSpec | None:
     """Return the recipe of a version, or the present one; None if the network did not exist.
 
     Raises:
         NotFound: there is no such version, or it has expired.
     """
-    if place.number is None:
-        present = control.store.journal.desired_state(place.network)
+    if version_address.number is None:
+        present = control.store.journal.desired_state(version_address.network)
         return present.spec if present else None
-    stored, changed = control.store.journal.since_version(place.network, place.number)
-    return _without(place.network, stored, changed[:-1] if place.number else changed)
+    stored, changed = control.store.journal.since_version(
+        version_address.network, version_address.number
+    )
+    return _without(
+        version_address.network, stored, changed[:-1] if version_address.number else changed
+    )
 
 
 def spec_at(control: Control, network: str, moment: datetime) -> tuple[NetworkSpec | None, int]:
@@ -185,8 +195,8 @@ def export(control: Control, text: str) -> str:
     """
     from flowctl.recipe.load.dump import dump
 
-    place = _versioned_address(control, text)
-    return dump(_require_existing(spec(control, place), place))
+    version_address = _versioned_address(control, text)
+    return dump(_require_existing(spec(control, version_address), version_address))
 
 
 def compare(control: Control, old: str, new: str = "") -> Plan:
@@ -216,25 +226,31 @@ def plan(control: Control, text: str) -> Plan:
         NotFound: there is no such version, or it has expired.
         RecipeError: the network would be invalid.
     """
-    place = _versioned_address(control, text)
-    target = _require_existing(spec(control, place), place)
+    version_address = _versioned_address(control, text)
+    target = _require_existing(spec(control, version_address), version_address)
     change: network_edits.Edit = lambda _present: target  # noqa: E731
-    if place.processor:
+    if version_address.processor:
         change = network_edits.with_processor_restored(target.processors[0])
     planned = network_edits.edit(
-        control, place.network, change, may_create=not place.processor, origin=Origin.VERSION
+        control,
+        version_address.network,
+        change,
+        may_create=not version_address.processor,
+        origin=Origin.VERSION,
     )
-    recipe = structs.replace(planned.recipe, checkout=_restored_checkout(control, place))
+    recipe = structs.replace(planned.recipe, checkout=_restored_checkout(control, version_address))
     return structs.replace(planned, recipe=recipe)
 
 
-def _restored_checkout(control: Control, place: VersionAddress) -> Checkout | None:
+def _restored_checkout(control: Control, version_address: VersionAddress) -> Checkout | None:
     """Return the commit of a version; with one processor of it, the live commit, as modified."""
-    if place.processor:
-        live = control.store.journal.live_checkout(place.network)
+    if version_address.processor:
+        live = control.store.journal.live_checkout(version_address.network)
         return live and structs.replace(live, is_dirty=True)
-    changed = control.store.journal.since_version(place.network, place.number or 0)[1]
-    return changed[-1].checkout if place.number else None
+    changed = control.store.journal.since_version(
+        version_address.network, version_address.number or 0
+    )[1]
+    return changed[-1].checkout if version_address.number else None
 
 
 def restore(control: Control, text: str) -> Plan:
@@ -250,31 +266,35 @@ def with_restore_comment(control: Control, text: str, comment: str = "") -> Cont
 
 
 def _versioned_address(control: Control, text: str) -> VersionAddress:
-    place = address(control, text)
-    if place.number is None:
+    version_address = address(control, text)
+    if version_address.number is None:
         remedy = f"write {text}@NUMBER; flowctl versions {text} lists them"
         raise NotFound("version", text, remedy=remedy)
-    return place
+    return version_address
 
 
-def _require_existing(network: NetworkSpec | None, place: VersionAddress) -> NetworkSpec:
+def _require_existing(network: NetworkSpec | None, version_address: VersionAddress) -> NetworkSpec:
     """Return the network, or one with only the processor of the address."""
     if network is None:
         raise Refused(
-            f"{place.network} did not exist in version {place.number}",
-            remedy=f"choose another one: flowctl versions {place.network}",
+            f"{version_address.network} did not exist in version {version_address.number}",
+            remedy=f"choose another one: flowctl versions {version_address.network}",
         )
-    if place.processor and not _only(network, place.processor).processors:
+    if version_address.processor and not _only(network, version_address.processor).processors:
         raise NotFound(
-            "processor", str(place), remedy=f"flowctl versions {place._replace(number=None)}"
+            "processor",
+            str(version_address),
+            remedy=f"flowctl versions {version_address._replace(number=None)}",
         )
-    return _only(network, place.processor)
+    return _only(network, version_address.processor)
 
 
-def _changes(place: VersionAddress, old: NetworkSpec | None, new: NetworkSpec | None) -> Changes:
-    old, new = (network and _only(network, place.processor) for network in (old, new))
+def _changes(
+    version_address: VersionAddress, old: NetworkSpec | None, new: NetworkSpec | None
+) -> Changes:
+    old, new = (network and _only(network, version_address.processor) for network in (old, new))
     if old is None and new is None:
-        return Changes(network=place.network, new=False)
+        return Changes(network=version_address.network, new=False)
     return diff(old, new)
 
 

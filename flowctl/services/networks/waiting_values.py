@@ -1,7 +1,7 @@
 """Where the values of open runs go, and whether they fit the parameters there. Pure.
 
-A result that waits in a list is only a part of the next input. Its *indexes* are its place in that
-input, from the outermost list inwards. In doubt a value fits, as does a large one.
+A result that waits in a list is only a part of the next input: with the `indexes` (0, 2), the
+result becomes `input[0][2]`. A large value is assumed to fit, as is any doubtful one.
 """
 
 from __future__ import annotations

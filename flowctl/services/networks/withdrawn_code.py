@@ -1,8 +1,6 @@
 """Keeps the code of a withdrawn canary from being released again unnoticed.
 
 That could happen in a pipeline that runs twice.
-
-`canaries.py` defines canary and rollout.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
 """The backlog: counts, lists, moves and ends the messages of queues.
 
-The messages may wait in any of the `places`: *ready* ones at the broker, and in the database
-*delayed* ones (timers) and *held* calls, which wait for a limit, a turn or a decision.
+The messages of one queue wait in several storages (`storages.py`): ready messages at the broker,
+and delayed messages and held calls in the database.
 
-Other services read and change waiting messages only through this module, so that none misses a
-place. Calls end when their messages are deleted, and are reopened when these return from the trash.
+Other services read and change waiting messages only through this module, so that no service misses
+a storage. Calls end when their messages are deleted, and are reopened when these leave the trash.
 
 `ids` None means all messages. Except in `peek`, `limit` 0 means no limit.
 """
@@ -22,8 +22,8 @@ from flowctl.model.addresses import QueueName, is_dead, is_trash, network_of, qu
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.networks.naming import target_place
 from flowctl.services.control import Control
-from flowctl.services.queues import places, unrun_calls
-from flowctl.services.queues.places import BrokerMessages, DelayedMessages, Place
+from flowctl.services.queues import storages, unrun_calls
+from flowctl.services.queues.storages import BrokerMessages, DelayedMessages, Storage
 
 FULL_PAUSE = 0.5
 """Seconds between attempts at a full queue."""
@@ -35,17 +35,17 @@ def depths(control: Control, queues: Iterable[QueueName]) -> dict[QueueName, Dep
     One that the broker lacks is omitted, unless messages wait for it.
     """
     # In the order in which a message moves, so that it is seldom missed on its way.
-    return _sum_depths(control, queues, reversed(places.IN_ORDER))
+    return _sum_depths(control, queues, reversed(storages.IN_ORDER))
 
 
 def due_depths(control: Control, queues: Iterable[QueueName]) -> dict[QueueName, Depth]:
     """Return the same without timers, of which there may be millions; for those who count often."""
-    kinds = (kind for kind in reversed(places.IN_ORDER) if kind is not DelayedMessages)
+    kinds = (kind for kind in reversed(storages.IN_ORDER) if kind is not DelayedMessages)
     return _sum_depths(control, queues, kinds)
 
 
 def _sum_depths(
-    control: Control, queues: Iterable[QueueName], kinds: Iterable[type[Place]]
+    control: Control, queues: Iterable[QueueName], kinds: Iterable[type[Storage]]
 ) -> dict[QueueName, Depth]:
     names = list(queues)
     totals: dict[QueueName, Depth] = {}
@@ -83,14 +83,14 @@ def peek(control: Control, queue: QueueName, *, limit: int = 50, offset: int = 0
         NotFound: there is no such queue.
     """
     messages: list[Message] = []
-    for place in _places(control):
-        of_place: list[Message] = []
+    for storage in _storages(control):
+        of_storage: list[Message] = []
         with _unless_stored(control, queue):
-            of_place = place.peek(queue, limit - len(messages), offset)
-        messages += of_place
+            of_storage = storage.peek(queue, limit - len(messages), offset)
+        messages += of_storage
         if len(messages) >= limit:
             break
-        offset = max(0, offset - place.count(queue)) if offset and not of_place else 0
+        offset = max(0, offset - storage.count(queue)) if offset and not of_storage else 0
     return messages
 
 
@@ -105,9 +105,9 @@ def browse(control: Control, queue: QueueName) -> Iterator[list[Message]]:
     Raises:
         NotFound: there is no such queue.
     """
-    for place in _places(control):
+    for storage in _storages(control):
         with _unless_stored(control, queue):
-            yield from place.pages(queue)
+            yield from storage.pages(queue)
 
 
 def locate(control: Control, call_id: str, queues: Iterable[QueueName]) -> QueuePosition | None:
@@ -116,8 +116,8 @@ def locate(control: Control, call_id: str, queues: Iterable[QueueName]) -> Queue
     Returns None if it is in none, or a worker has it.
     """
     names = list(queues)
-    for place in reversed(_places(control)):  # in the order in which a message moves
-        if position := place.locate(call_id, names):
+    for storage in reversed(_storages(control)):  # in the order in which a message moves
+        if position := storage.locate(call_id, names):
             return position
     return None
 
@@ -126,11 +126,11 @@ def locate_envelope(
     control: Control, call_id: str, queues: Iterable[QueueName]
 ) -> tuple[QueueName, Envelope] | None:
     """Return the queue of a message at the broker, and what `newest` shows of that message."""
-    place = control.broker.locate(call_id, queues)
-    if place is None:
+    position = control.broker.locate(call_id, queues)
+    if position is None:
         return None
-    sent = place.message
-    return place.queue, Envelope(sent.run_id, sent.parent, sent.sent_at, place.delivered)
+    sent = position.message
+    return position.queue, Envelope(sent.run_id, sent.parent, sent.sent_at, position.delivered)
 
 
 def move(
@@ -255,9 +255,9 @@ def _move(
     control: Control, source: QueueName, target: QueueName, ids: Sequence[str] | None, limit: int
 ) -> int:
     count = 0
-    for place in _places(control):
+    for storage in _storages(control):
         with _unless_stored(control, source, has_found=count > 0):
-            count += place.move(source, target, ids, limit - count if limit else 0)
+            count += storage.move(source, target, ids, limit - count if limit else 0)
         if limit and count >= limit:
             break
     return count
@@ -276,10 +276,10 @@ def delete(control: Control, queue: QueueName, ids: Sequence[str] | None = None)
         NotFound: there is no such queue.
     """
     count = 0
-    # Against the order of running: a message that moves on meanwhile is found in its next place.
-    for place in reversed(_places(control)):
+    # Against the order of running: a message that moves on meanwhile is found in its next storage.
+    for storage in reversed(_storages(control)):
         with _unless_stored(control, queue, has_found=count > 0):
-            count += place.delete(queue, ids)
+            count += storage.delete(queue, ids)
     return count
 
 
@@ -296,10 +296,10 @@ def delete_queues(control: Control, queues: Iterable[QueueName]) -> int:
     """Delete queues with their messages; return how many there were."""
     names = list(queues)
     count = control.broker.delete_all(names)
-    for place in _places(control):
-        if not isinstance(place, BrokerMessages):
-            for name in place.depths(names):
-                place.delete(name, None)
+    for storage in _storages(control):
+        if not isinstance(storage, BrokerMessages):
+            for name in storage.depths(names):
+                storage.delete(name, None)
     return count
 
 
@@ -327,22 +327,22 @@ def release_held(control: Control, ids: Sequence[str]) -> int:
     The scheduler sends those that do not fit.
     """
     count = 0
-    for batch in places.batches(ids):
+    for batch in storages.batches(ids):
         messages = control.store.traffic.waits.take_out(batch)
         count += len(messages)
         with suppress(PublishFailed):
-            places.publish_taken(control, messages)
+            storages.publish_taken(control, messages)
     return count
 
 
-def _places(control: Control) -> list[Place]:
+def _storages(control: Control) -> list[Storage]:
     if _is_requested(control):
-        return [places.RequestedMessages(control)]
-    return [kind(control) for kind in places.IN_ORDER]
+        return [storages.RequestedMessages(control)]
+    return [kind(control) for kind in storages.IN_ORDER]
 
 
 def _is_requested(control: Control) -> bool:
-    """Return whether the broker passes requests to the scheduler, which answers for all places."""
+    """Return whether the broker passes requests to the scheduler, which reads all storages."""
     return bool(getattr(control.broker, "is_requested", False))
 
 

@@ -5,7 +5,7 @@ Their socket, plug or network was removed while messages waited in them.
 RabbitMQ cannot list queues over AMQP, so their names come from the events of the removals. Those
 events expire; `remember` records a queue again that still holds messages then.
 
-Each network also has a *parked* queue, for the messages whose plug was removed on their way.
+A message whose plug was removed on its way goes to the queue `parked` of its network.
 """
 
 from __future__ import annotations

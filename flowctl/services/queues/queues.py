@@ -58,10 +58,10 @@ from flowctl.services.queues.cancelled_runs import letters_to_send
 from flowctl.services.queues.letter_origins import origin_finder
 from flowctl.services.queues.orphaned_queues import LEFT
 
-MOST_KNOWN = 2_000
+MOST_UNDOABLE = 2_000
 """The maximum number of message IDs that a move records to be undoable."""
 
-_HIDDEN_PAUSES = Backoff(0.1, 1.0, factor=2.5)
+_PAUSES_FOR_HIDDEN_MESSAGES = Backoff(0.1, 1.0, factor=2.5)
 
 PAGE = 500
 """The size of the first page of messages."""
@@ -103,11 +103,11 @@ def list_queues(control: Control, network: str = "") -> list[QueueRow]:
 
 def every_queue(control: Control) -> list[QueueName]:
     """Return all queues in the order that users move messages: dead letters first, trash last."""
-    known = {row.name for row in rows_of(control)}
-    known |= {row.name for row in orphaned_queues.rows(control, "", known)}
-    known |= control.broker.depth([aside_queue(name) for name in known]).keys()
-    known |= {trash.queue for trash in control.store.journal.trash()}
-    return sorted(known, key=lambda name: (is_trash(name), not is_dead(name), name))
+    names = {row.name for row in rows_of(control)}
+    names |= {row.name for row in orphaned_queues.rows(control, "", names)}
+    names |= control.broker.depth([aside_queue(name) for name in names]).keys()
+    names |= {trash.queue for trash in control.store.journal.trash()}
+    return sorted(names, key=lambda name: (is_trash(name), not is_dead(name), name))
 
 
 def list_with_orphans(control: Control, network: str = "") -> list[QueueRow]:
@@ -116,7 +116,7 @@ def list_with_orphans(control: Control, network: str = "") -> list[QueueRow]:
     Queues without a consumer are included if they still contain messages.
 
     Raises:
-        BrokerUnavailable: it does not answer.
+        BrokerUnavailable: the broker does not answer.
     """
     chosen = scope(control, network)
     rows = rows_of(control, chosen)
@@ -132,13 +132,15 @@ def rows_of(control: Control, network: str = "") -> list[QueueRow]:
     flows = control.store.flows
     sockets = flows.sockets(network)
     plugs = flows.plugs(network)
-    direct = [QueueRow(socket.queue, socket.network, "socket", socket.name) for socket in sockets]
-    carried = [
+    of_sockets = [
+        QueueRow(socket.queue, socket.network, "socket", socket.name) for socket in sockets
+    ]
+    of_plugs = [
         QueueRow(plug.queue, plug.network, "plug", plug.name, target=plug.spec.target)
         for plug in with_queue(plugs)
     ]
-    dead = [QueueRow(dead_queue(row.name), row.network, "dead", row.owner) for row in direct]
-    return sorted([*direct, *carried, *dead], key=lambda row: row.name)
+    dead = [QueueRow(dead_queue(row.name), row.network, "dead", row.owner) for row in of_sockets]
+    return sorted([*of_sockets, *of_plugs, *dead], key=lambda row: row.name)
 
 
 def model_queue_names(control: Control) -> set[QueueName]:
@@ -168,7 +170,7 @@ def count_waiting(
     return {name: total for name, total in totals if total}
 
 
-def find(control: Control, word: str, *, dead: bool = False) -> QueueName:
+def find(control: Control, requested: str, *, dead: bool = False) -> QueueName:
     """Return the queue for a full queue name, a socket or a plug.
 
     With `dead`, or if `.dead` follows the name of a socket, return its dead letters.
@@ -178,29 +180,36 @@ def find(control: Control, word: str, *, dead: bool = False) -> QueueName:
         InvalidInput: it matches queues in several networks.
     """
     rows = rows_of(control, "")
-    network, name = split_name(word)
+    network, name = split_name(requested)
     network = scope(control, network)
     queue = QueueName(name)
     if any(row.network == in_environment(network_of(queue), control.environment) for row in rows):
         queue = _in_environment(control, queue)
     allowed = [row for row in rows if row.role == "dead" or not dead]
     names = (queue, dead_queue(queue)) if dead else (queue,)
-    exact = [row.name for row in allowed if row.name in names]
-    owned = [
+    by_full_name = [row.name for row in allowed if row.name in names]
+    by_socket_or_plug = [
         row.name
         for row in allowed
-        if (not network or row.network == network)
-        and (socket_of(row.name) == name or (row.owner == name and (dead or row.role != "dead")))
+        if (not network or row.network == network) and _has_name(row, name, dead=dead)
     ]
     known = [row.name for row in rows]
-    is_unknown = not (exact or owned or queue in known)
+    is_unknown = not (by_full_name or by_socket_or_plug or queue in known)
     if is_unknown and has_socket(name) and backlog.depths(control, [queue]):
         return queue  # it still exists after the removal of its socket or plug
     short_name, suffix = split_socket(SocketName(name))  # `price`, or `price.dead`
     may_be_task = is_unknown and suffix in ("", "dead")
     if may_be_task and (task := task_lookup.named(control, network, short_name)):
         return dead_queue(task.queue) if dead or suffix else task.queue
-    return _only_match(exact or originals_first(owned, network_of), word, known)
+    return _only_match(
+        by_full_name or originals_first(by_socket_or_plug, network_of), requested, known
+    )
+
+
+def _has_name(row: QueueRow, name: str, *, dead: bool) -> bool:
+    """Return whether a name without a network means a queue; a socket means its live queue."""
+    is_named_by_owner = row.owner == name and (dead or row.role != "dead")
+    return is_named_by_owner or socket_of(row.name) == name
 
 
 def _in_environment(control: Control, queue: QueueName) -> QueueName:
@@ -273,7 +282,7 @@ def purge(
 ) -> int:
     """Move all messages of a queue to the trash; return their number.
 
-    `for_good` deletes them immediately. `progress` is called with the progress.
+    `for_good` deletes them immediately. `progress` receives lines for the user.
     """
     control.may_write(Right.OPERATE, network_of(queue))
     ensure(control, [queue])
@@ -348,7 +357,7 @@ def move(
 ) -> int:
     """Move messages from one queue to another and return how many.
 
-    A move of at most `MOST_KNOWN` messages can be undone while they are in the target queue.
+    A move of at most `MOST_UNDOABLE` messages can be undone while they are in the target queue.
     Cancelled dead letters stay.
 
     Raises:
@@ -366,24 +375,24 @@ def move(
     named = full_ids(control, source, ids) or None
     ensure(control, [source, target])
     command = " ".join(["flowctl queue move", source, target, *ids])
-    known = named or _undoable_ids(control, source, limit)
-    if is_dead(source) or not known:
+    undoable_ids = named or _undoable_ids(control, source, limit)
+    if is_dead(source) or not undoable_ids:
         if not (count := _move(control, source, target, named, limit)):
             return 0
         _note(control, "move", command, [source, target], f"{plural(count, 'message')} moved")
         return count
-    shift = Shift(source=source, target=target, ids=tuple(known))
+    shift = Shift(source=source, target=target, ids=tuple(undoable_ids))
     number = change_log.begin(control, "move", command, shift) if control.author else 0
-    count = backlog.move(control, source, target, ids=known)
+    count = backlog.move(control, source, target, ids=undoable_ids)
     control.store.journal.record_result(number, f"{plural(count, 'message')} moved to {target}")
     return count
 
 
 def _undoable_ids(control: Control, queue: QueueName, limit: int) -> list[str]:
-    """Return the IDs of the messages to move, for changes of users up to `MOST_KNOWN` messages."""
+    """Return the IDs of the messages to move; none if the move cannot be undone."""
     depth = backlog.depths(control, [queue]).get(queue, Depth())
     count = depth.total - depth.unacked
-    if control.author is None or min(count, limit or count) > MOST_KNOWN:
+    if control.author is None or min(count, limit or count) > MOST_UNDOABLE:
         return []
     return [message.id for message in all_messages(control, queue, limit)]
 
@@ -412,22 +421,27 @@ def return_letters(
     """
     socket_queue = live_queue(dead)
     present_origin = origin_finder(control, socket_queue)
-    origins: dict[QueueName, list[Message]] = {}
+    letters_by_origin: dict[QueueName, list[Message]] = {}
     for letter in letters:
-        origins.setdefault(present_origin(letter.origin), []).append(letter)
+        letters_by_origin.setdefault(present_origin(letter.origin), []).append(letter)
     present = model_queue_names(control)
-    if origins and socket_queue not in present:
+    if letters_by_origin and socket_queue not in present:
         noun = object_names.words(control, network_of(dead)).socket
         raise Refused(
             f"the {noun} of {dead} was removed",
             remedy=f"flowctl queue move {dead} QUEUE, or purge it",
         )
-    ensure(control, [*origins, socket_queue])
-    homes: dict[QueueName, list[Message]] = {}
-    for origin, group in origins.items():
+    ensure(control, [*letters_by_origin, socket_queue])
+    letters_by_target: dict[QueueName, list[Message]] = {}
+    for origin, group in letters_by_origin.items():
         # The queue of a deleted plug may still exist, but has no consumer.
-        homes.setdefault(origin if origin in present else socket_queue, []).extend(group)
-    return {home: send_again(control, dead, home, group) for home, group in homes.items()}
+        letters_by_target.setdefault(origin if origin in present else socket_queue, []).extend(
+            group
+        )
+    return {
+        target: send_again(control, dead, target, group)
+        for target, group in letters_by_target.items()
+    }
 
 
 def send_again(
@@ -437,25 +451,25 @@ def send_again(
     traffic = control.store.traffic
     count = 0
     ids: list[str] = [letter.id for letter in letters]
-    left = ids
+    unsent_ids = ids
     if not ids:
         return 0
     backlog.expect(control, target, letters)
     # RabbitMQ hides some or all messages while another process reads the queue.
-    for _ in poll(_HIDDEN_PAUSES, attempts=5):
+    for _ in poll(_PAUSES_FOR_HIDDEN_MESSAGES, attempts=5):
         if count:  # those that were sent may have failed again
-            ended = {call.id for call in traffic.calls.ended_calls(left)}
-            left = [name for name in left if name not in ended]
+            ended = {call.id for call in traffic.calls.ended_calls(unsent_ids)}
+            unsent_ids = [name for name in unsent_ids if name not in ended]
         else:  # first: an outcome of a call recorded as failed would be ignored
             traffic.retries.reopen(ids)
         try:
-            count += backlog.move(control, dead, target, ids=left) if left else 0
+            count += backlog.move(control, dead, target, ids=unsent_ids) if unsent_ids else 0
         except PublishFailed as error:
             if not error.is_full:
                 raise
-            backlog.move_when_room(control, dead, target, left)
+            backlog.move_when_room(control, dead, target, unsent_ids)
             return len(ids)
-        if count >= len(ids) or not left:
+        if count >= len(ids) or not unsent_ids:
             break
     return count
 
@@ -484,14 +498,14 @@ def full_ids(control: Control, queue: QueueName, ids: Sequence[str]) -> list[str
     """Return the whole ids of the messages in a queue that begin with these.
 
     Raises:
-        NotFound: no ID of a message there starts like this.
+        NotFound: one of `ids` is not the beginning of any message's ID.
     """
     if not ids:
         return []
     present = dict.fromkeys(message.id for message in all_messages(control, queue, 0))
     whole_ids: list[str] = []
     for requested_id in ids:
-        is_whole = requested_id in present  # other IDs may start with it
+        is_whole = requested_id in present  # other IDs may start with a whole ID
         matches = (
             [requested_id]
             if is_whole
@@ -508,7 +522,7 @@ def full_ids(control: Control, queue: QueueName, ids: Sequence[str]) -> list[str
 def delete_all(control: Control, names: Iterable[QueueName]) -> int:
     """Delete queues and return how many there were; their messages are moved to the trash.
 
-    A queue stays if messages arrive meanwhile, as those do that have waited for room in it.
+    A queue stays if messages arrive meanwhile, such as messages that have waited for room.
     """
     if not (names := list(names)):
         return 0

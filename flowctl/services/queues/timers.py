@@ -1,11 +1,8 @@
 """Publishes delayed messages when they are due.
 
-The leading scheduler does this for all queues. Workers do it for their own, so that delays and
-retries go on while no scheduler leads. If a process dies while it publishes, the scheduler sends
-the messages from the outbox.
-
-A *timer* is the row of a delayed message. To *fire* it moves the message to the outbox, from which
-it is published.
+The leading scheduler does this for all queues. Workers do it for their own queues, so that delays
+and retries go on while no scheduler leads. A due message moves from its timer to the outbox first.
+So if a process dies while it publishes, the scheduler sends the message from there.
 """
 
 from __future__ import annotations

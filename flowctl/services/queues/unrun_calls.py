@@ -6,7 +6,7 @@ Whoever removes messages at the broker calls this; for accounts that may only pu
 scheduler. It also finds the messages that expired or lost their consumer
 (`schedulerd/queues/unrun_calls.py`).
 
-To *end* a call is to record it as failed or cancelled, and to send what a worker would have sent
+The call is recorded as failed or cancelled, and this module sends what a worker would have sent
 then: the reply, and the messages for error plugs, gathers and joins. A `Destination` has what that
 needs to know about the socket, which may no longer exist.
 """

@@ -1,8 +1,8 @@
-"""Reads which calls of a run result from which, and so to which of its tags a call belongs.
+"""Reads which calls of a run result from which, and so to which tag of the run a call belongs.
 
-A tag belongs to a run, but one call, its *receiver*, got it. If a task sends a call for each order,
-one run has the tags of all orders; the descendants of a receiver belong to its order.
-`planning/tagged_calls.py` has the rules.
+A tag belongs to a run, but one call has received the tag. If a task sends a call for each order,
+one run has the tags of all orders. The call that received `order=12` belongs to that order, and so
+do its descendants. `planning/tagged_calls.py` has the rules.
 """
 
 from __future__ import annotations

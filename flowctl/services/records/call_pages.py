@@ -33,10 +33,10 @@ _LATE = timedelta(minutes=1)
 def pages(control: Control, call_filter: CallFilter) -> Iterator[list[Call]]:
     """Yield all calls that a filter matches, in its order; `limit` and `offset` are ignored."""
     call_filter = replace(call_filter, limit=ROWS)
-    page, place = control.store.traffic.calls.page_after(call_filter)
+    page, cursor = control.store.traffic.calls.page_after(call_filter)
     yield page
-    while place is not None:
-        page, place = control.store.traffic.calls.page_after(call_filter, place)
+    while cursor is not None:
+        page, cursor = control.store.traffic.calls.page_after(call_filter, cursor)
         yield page
 
 
@@ -88,10 +88,10 @@ def _runs_of_calls(
 ) -> Iterator[list[tuple[RunId, bool]]]:
     """Yield the pages of `Calls.runs_after`."""
     call_filter = replace(call_filter, limit=ROWS)
-    page, place = control.store.traffic.calls.runs_after(call_filter, None, old_before)
+    page, cursor = control.store.traffic.calls.runs_after(call_filter, None, old_before)
     yield page
-    while place is not None:
-        page, place = control.store.traffic.calls.runs_after(call_filter, place, old_before)
+    while cursor is not None:
+        page, cursor = control.store.traffic.calls.runs_after(call_filter, cursor, old_before)
         yield page
 
 

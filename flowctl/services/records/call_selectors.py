@@ -126,7 +126,7 @@ def _address(control: Control, text: str, every: list[Processor]) -> VersionAddr
     if not has_network(name) and all(candidate.network != name for candidate in every):
         processor = control.store.flows.processor(name, control.settings.network)
         return versions.VersionAddress(processor.network, processor.name, int(number))
-    place = versions.address(control, text)
-    if not place.processor:
-        control.store.flows.network(place.network)
-    return place
+    address = versions.address(control, text)
+    if not address.processor:
+        control.store.flows.network(address.network)
+    return address

@@ -1,8 +1,9 @@
 """The IDs of the calls that a send with an idempotency key starts, or repeats.
 
-The *first* ID of a call is derived from the key, its scope (usually the socket) and the position in
-the send. Workers drop every message with a cancelled ID, so a key that is used again needs another
-one. `keys.present` leads from the first ID to the latest (`state/calls/reused_keys.py`).
+At the first use of a key, the ID of a call is derived from the key, its scope (usually the socket)
+and the position in the send. Workers drop every message with a cancelled ID, so a key that is used
+again needs another ID. `keys.present` leads from the first ID to the latest
+(`state/calls/reused_keys.py`).
 """
 
 from __future__ import annotations

@@ -218,17 +218,17 @@ def _dead_letter_sockets(control: Control, before: datetime, network: str) -> De
     ):
         return NO_LETTERS
     flows = control.store.flows
-    places = renamed_queues.present_sockets(control, calls)
-    sockets = set(places.values())
+    sockets_by_call = renamed_queues.present_sockets(control, calls)
+    sockets = set(sockets_by_call.values())
     removed = sockets - {(socket.network, socket.name) for socket in flows.sockets()}
     plugs = [plug for plug in flows.plugs() if plug.spec.kind is PlugKind.ERROR]
     doubtful = removed | (sockets & {(plug.network, plug.spec.source) for plug in plugs})
     with_letters = _with_dead_letters(control, sockets)
     possible = with_letters | (sockets - doubtful)
-    names = [(queue_of(call.network, call.socket), places[call.id]) for call in calls]
+    names = [(queue_of(call.network, call.socket), sockets_by_call[call.id]) for call in calls]
     return DeadLetterSockets(
-        seen=frozenset(name for name, place in names if place in with_letters),
-        possible=frozenset(name for name, place in names if place in possible),
+        seen=frozenset(name for name, socket_key in names if socket_key in with_letters),
+        possible=frozenset(name for name, socket_key in names if socket_key in possible),
     )
 
 
@@ -239,7 +239,7 @@ def _with_dead_letters(
 
     If the broker does not report that, all of them are returned.
     """
-    dead = {dead_queue(queue_of(*place)): place for place in sockets}
+    dead = {dead_queue(queue_of(*socket_key)): socket_key for socket_key in sockets}
     try:
         depths = backlog.due_depths(control, dead)
     except (BrokerUnavailable, Denied):

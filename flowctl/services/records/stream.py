@@ -1,7 +1,8 @@
 """The event stream of all hosts, read from a mark or followed.
 
-A stored *event* unpacks into *documents*, such as one for each call of a commit. A *mark* is a
-position in the stream: an event, and with `nth` a document in it (`model/calls/call_events.py`).
+One stored event can unpack into several documents, such as one for each call of a commit. So a
+`Mark` (`model/calls/call_events.py`) points to an event, and with `nth` to a document of that
+event.
 """
 
 from __future__ import annotations
@@ -98,10 +99,10 @@ def read(
     examined = records.mark() if network or commits_of is not None else after
     events = records.stream(begin, network=network, commits_of=commits_of, limit=limit)
     selected = [
-        (place, document)
+        (document_mark, document)
         for mark, event in events
-        for place, document in documents(mark, event)
-        if place > after and event_filter.takes(document)
+        for document_mark, document in documents(mark, event)
+        if document_mark > after and event_filter.takes(document)
     ]
     last = events[-1][0] if events else after
     return selected, max(last, examined) if len(events) < limit else last
@@ -114,9 +115,9 @@ def newest(
     network = scope(control, event_filter.network)
     events = control.store.events.stream(Mark(), network=network, limit=_PAGE, newest=True)
     selected = [
-        (place, document)
+        (document_mark, document)
         for mark, event in events
-        for place, document in documents(mark, event)
+        for document_mark, document in documents(mark, event)
         if event_filter.takes(document)
     ]
     return selected[-limit:], events[-1][0] if events else Mark()

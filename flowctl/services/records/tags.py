@@ -1,7 +1,7 @@
-"""Records the tags of sent messages, and finds the runs that match a selector.
+"""Records the tags of sent messages, and finds the runs that match a `Selector`.
 
 Tags are either given with a send, or taken from the input by the paths in the socket's `tags`. A
-*selector* is a list of terms such as `order=4711`; a term without a name may also be a key.
+selector such as `order=4711` matches tags; `4711` alone also matches an idempotency key.
 """
 
 from __future__ import annotations
@@ -97,8 +97,8 @@ def _with_inputs(control: Control, socket: Socket, messages: Sequence[Message]) 
 
 
 def _rows(socket: Socket, messages: Sequence[Message], with_inputs: set[str]) -> list[TagRow]:
-    place = socket.network, socket.name
-    rows = [row for message in messages if message.tags for row in given_rows(message, *place)]
+    socket_key = socket.network, socket.name
+    rows = [row for message in messages if message.tags for row in given_rows(message, *socket_key)]
     arguments = socket.task.arguments if socket.task else ()
     inputs = [(message, message) for message in messages if message.id in with_inputs]
     return rows + input_rows(socket, inputs, arguments)
@@ -153,7 +153,7 @@ def _queued_keys(control: Control, key: str, network: str) -> Iterator[Match]:
     depths = backlog.due_depths(control, {call.queue for call in calls})
     for call_id, queue in calls:
         is_filled = queue in depths and depths[queue].total
-        if is_filled and (place := backlog.locate(control, call_id, [queue])):
+        if is_filled and (position := backlog.locate(control, call_id, [queue])):
             home, socket = split_queue(queue)
-            sent_at = place.message.sent_at or control.clock.now()
-            yield Match(place.message.run_id, home, socket, sent_at, key)
+            sent_at = position.message.sent_at or control.clock.now()
+            yield Match(position.message.run_id, home, socket, sent_at, key)

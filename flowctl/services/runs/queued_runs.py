@@ -1,10 +1,10 @@
-"""Finds the runs of which nothing but the broker has the first message, and counts the others.
+"""Finds the runs of which only the broker has the first message, and counts the others.
 
 The embedded broker names the newest messages of a queue. RabbitMQ would have to deliver them, so
 there a run is known only by the tags that its sender has recorded.
 
-The remaining runs are *unnamed*. Their number is that of the ready messages, without those of named
-and known runs. It is not exact while workers receive messages.
+The remaining runs are only counted: they are the ready messages that belong to no named or recorded
+run. This count is not exact while workers receive messages.
 """
 
 from __future__ import annotations

@@ -192,9 +192,9 @@ def _end_reports(control: Control, reports: Sequence[tuple[Call, Message]]) -> s
 
     Returns the IDs of the cancelled reports.
     """
-    places = renamed_queues.present_sockets(control, [call for call, _ in reports])
+    sockets_by_call = renamed_queues.present_sockets(control, [call for call, _ in reports])
     for call, message in reports:
-        unrun_calls.give_up(control, queue_of(*places[call.id]), [(call, message)])
+        unrun_calls.give_up(control, queue_of(*sockets_by_call[call.id]), [(call, message)])
     ids = {call.id for call, _ in reports}
     control.store.traffic.retries.give_up(sorted(ids))
     return ids
@@ -218,13 +218,13 @@ def _joined_values(control: Control, calls: Sequence[Call]) -> list[Call]:
     if not ids:
         return []
     values = [call for call in traffic.calls.ended_calls(ids) if call.status is CallStatus.JOINED]
-    places = renamed_queues.present_sockets(control, values)
+    sockets_by_call = renamed_queues.present_sockets(control, values)
     using_once = {
         (socket.network, socket.name)
         for socket in control.store.flows.sockets()
         if socket.spec.join.mode is JoinMode.ZIP
     }
-    return [call for call in values if places[call.id] in using_once]
+    return [call for call in values if sockets_by_call[call.id] in using_once]
 
 
 def _release_keys(control: Control, calls: Sequence[Call]) -> None:
@@ -234,9 +234,9 @@ def _release_keys(control: Control, calls: Sequence[Call]) -> None:
     """
     firsts = [_first_attempt(control, call) for call in failed_calls.not_retried(control, calls)]
     by_network = defaultdict[str, list[Call]](list)
-    places = renamed_queues.present_sockets(control, firsts)
+    sockets_by_call = renamed_queues.present_sockets(control, firsts)
     for call in firsts:
-        by_network[places[call.id][0]].append(call)
+        by_network[sockets_by_call[call.id][0]].append(call)
     for network, group in by_network.items():
         control.store.traffic.keys.release(network, group)
 

@@ -1,10 +1,11 @@
 """Lists the runs that a filter selects, with their status, tags, progress and waits.
 
-The database finds *candidates* by the most selective part of the filter: the version, the tags, the
-status (`state/calls/run_search.py`), or else the newest calls. The state of each then decides.
+The database finds candidates by the most selective part of the filter: the version, the tags, the
+status (`state/calls/run_search.py`), or else the newest calls. The state of each candidate then
+decides whether the run is listed.
 
-A run is *unstarted* while its first call has no record. The database has that call if it is held,
-delayed or scheduled; `queued_runs.py` finds those at the broker.
+The first call of a run may have no record yet. `unstarted_runs.py` finds such a run if the call is
+held, delayed or scheduled, and `queued_runs.py` if the call waits at the broker.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ from flowctl.services.runs import queued_runs, run_waits, unstarted_runs
 T = TypeVar("T")
 
 MOST_APPROVALS = 100
-"""Of one run, those that its row names."""
+"""The most approvals that the row of a run names."""
 SEARCHED_CALLS = 20_000
 """The newest calls that are searched for one page."""
 SEARCHED_RUNS = 5_000
@@ -47,12 +48,12 @@ SEARCHED_RUNS = 5_000
 SEARCHED_MESSAGES = 500
 """The newest messages of each queue that are searched for one page."""
 CUT = "older runs were not searched"
-_JUMPS = 4
-"""The long runs that the search for one page skips."""
+_SKIPPED_LONG_RUNS = 4
+"""How often the search for one page continues before the start of a long run."""
 _FEW_MATCHES = 500
 """Up to so many runs with a tag are checked one by one."""
-_ALL = 2**31 - 1_000
-_WITHOUT_CANDIDATES = frozenset({RunStatus.DONE, RunStatus.UNKNOWN})
+_NO_LIMIT = 2**31 - 1_000
+_UNINDEXED_STATUSES = frozenset({RunStatus.DONE, RunStatus.UNKNOWN})
 _LONG_AGO = datetime.min.replace(tzinfo=UTC)
 
 
@@ -68,9 +69,9 @@ class RunPage(NamedTuple):
     """A note about the queued runs that are not listed."""
 
 
-def newest(control: Control, which: RunFilter, rows: int) -> RunPage:
-    """Return up to `rows` runs, that of the newest call first."""
-    search = _Search(control, which, rows + 1)
+def newest(control: Control, run_filter: RunFilter, rows: int) -> RunPage:
+    """Return up to `rows` runs; the run with the newest call is first."""
+    search = _Search(control, run_filter, rows + 1)
     runs = list(islice(chain.from_iterable(search.pages()), rows + 1))
     has_more = len(runs) > rows
     listed = _with_details(control, runs[:rows])
@@ -78,9 +79,9 @@ def newest(control: Control, which: RunFilter, rows: int) -> RunPage:
     return RunPage(listed, search.is_cut and not has_more, has_more, queued)
 
 
-def pages(control: Control, which: RunFilter) -> Iterator[list[ListedRun]]:
+def pages(control: Control, run_filter: RunFilter) -> Iterator[list[ListedRun]]:
     """Yield all runs of a filter."""
-    return (_with_details(control, page) for page in _Search(control, which, 0).pages())
+    return (_with_details(control, page) for page in _Search(control, run_filter, 0).pages())
 
 
 def inputs(control: Control, call_ids: Sequence[str]) -> dict[str, Value | None]:
@@ -112,50 +113,55 @@ def _merged(*sources: Iterable[RunRow]) -> Iterator[RunRow]:
 
 def _with_full_names(control: Control, calls: CallFilter) -> CallFilter:
     """Return a filter with its network, and with the full name of its task."""
-    within = sockets.in_filter(
+    call_filter = sockets.in_filter(
         control, structs.replace(calls, network=scope(control, calls.network))
     )
-    if has_socket(within.socket) and not within.network:  # the index of sockets needs one
+    if has_socket(call_filter.socket) and not call_filter.network:  # the index of sockets needs one
         with suppress(NotFound, InvalidInput):  # the task was removed, or several networks have it
-            return structs.replace(within, network=sockets.find(control, within.socket).network)
-    return within
+            return structs.replace(
+                call_filter, network=sockets.find(control, call_filter.socket).network
+            )
+    return call_filter
 
 
 class _Search:
     """One pass over the candidates of a filter, for `rows` runs; 0 is for all."""
 
-    def __init__(self, control: Control, which: RunFilter, rows: int) -> None:
+    def __init__(self, control: Control, run_filter: RunFilter, rows: int) -> None:
         self._control = control
-        self._which = which
-        self._within = _with_full_names(control, which.calls)
+        self._run_filter = run_filter
+        self._call_filter = _with_full_names(control, run_filter.calls)
         self._rows = rows
-        self._most = max(SEARCHED_RUNS, rows) if rows else _ALL
-        self._size = min(max(rows, 50), call_pages.ROWS) if rows else call_pages.ROWS
+        self._max_candidates = max(SEARCHED_RUNS, rows) if rows else _NO_LIMIT
+        self._batch_size = min(max(rows, 50), call_pages.ROWS) if rows else call_pages.ROWS
         self._waits = run_waits.WaitReader(control)
         self._history = control.store.renaming.history()
         self._matches: dict[str, Match] = {}
-        self._first_states: dict[str, RunState | None] = {}
-        """Those of the unstarted candidates."""
-        self.queued = queued_runs.QueuedRuns(control, structs.replace(which, calls=self._within))
+        self._unstarted_states: dict[str, RunState | None] = {}
+        self.queued = queued_runs.QueuedRuns(
+            control, structs.replace(run_filter, calls=self._call_filter)
+        )
         self.is_cut = False
 
     def pages(self) -> Iterator[list[ListedRun]]:
         """Yield the matching runs, without their details."""
         candidates = self._candidates()
-        for batch in _batches(islice(candidates, self._most), self._size):
+        for batch in _batches(islice(candidates, self._max_candidates), self._batch_size):
             yield self._select(batch)
         self.is_cut |= next(candidates, None) is not None
 
     def _candidates(self) -> Iterator[RunRow]:
-        within = self._within
-        if within.version:
+        call_filter = self._call_filter
+        if call_filter.version:
             return self._by_newest_calls()
         statuses = self._searched_statuses()
-        if within.tags:
-            has_other_index = bool(statuses or within.socket)
-            limit = _FEW_MATCHES if has_other_index else self._most
+        if call_filter.tags:
+            has_other_index = bool(statuses or call_filter.socket)
+            limit = _FEW_MATCHES if has_other_index else self._max_candidates
             stored = self._control.store.tags
-            matches = stored.matches(within.tags, within.network, limit + 1, within.until)
+            matches = stored.matches(
+                call_filter.tags, call_filter.network, limit + 1, call_filter.until
+            )
             self._matches = {match.run_id: match for match in matches}
             if not has_other_index or len(matches) <= limit:
                 return self._rows_of([match.run_id for match in matches])
@@ -165,8 +171,10 @@ class _Search:
         return _merged(queued, others)
 
     def _queued_rows(self) -> Iterator[RunRow]:
-        needs_old_runs = not self._rows or self._within.until
-        self.queued.read(self._most if needs_old_runs else max(SEARCHED_MESSAGES, self._rows))
+        needs_old_runs = not self._rows or self._call_filter.until
+        self.queued.read(
+            self._max_candidates if needs_old_runs else max(SEARCHED_MESSAGES, self._rows)
+        )
         named = self.queued.named
         oldest_first = sorted(named, key=lambda run_id: (named[run_id].since or _LONG_AGO, run_id))
         return self._rows_of(oldest_first[::-1])
@@ -179,62 +187,77 @@ class _Search:
 
     def _searched_statuses(self) -> set[RunStatus]:
         """Return statuses of which each matching run has a call; empty if there are none."""
-        if self._which.waits:
-            return {status for kind in self._which.waits for status in run_waits.STATUSES[kind]}
-        statuses = set(self._which.statuses)
-        return set() if statuses & _WITHOUT_CANDIDATES else statuses
+        if self._run_filter.waits:
+            return {
+                status for kind in self._run_filter.waits for status in run_waits.STATUSES[kind]
+            }
+        statuses = set(self._run_filter.statuses)
+        return set() if statuses & _UNINDEXED_STATUSES else statuses
 
     def _by_status(self, statuses: Iterable[RunStatus]) -> list[RunId]:
         search = self._control.store.traffic.run_search
-        return search.candidates(set(statuses), self._within, self._most + 1)
+        return search.candidates(set(statuses), self._call_filter, self._max_candidates + 1)
 
     def _by_newest_calls(self) -> Iterator[RunRow]:
-        within = self._within
+        call_filter = self._call_filter
         unstarted: list[RunId] = []
-        if not (within.version or within.tags):
+        if not (call_filter.version or call_filter.tags):
             with suppress(StateDenied):  # an account that may only call
                 search = self._control.store.traffic.run_search
-                unstarted = search.unstarted(within.network, self._rows or _ALL)
+                unstarted = search.unstarted(call_filter.network, self._rows or _NO_LIMIT)
         listed = set[str](unstarted)
-        recorded = (run for run in self._recorded(within, _JUMPS) if run.id not in listed)
+        recorded = (
+            run for run in self._recorded(call_filter, _SKIPPED_LONG_RUNS) if run.id not in listed
+        )
         for run in _merged(self._rows_of(unstarted), recorded):
             if self._rows:  # only a page can get a run twice
                 listed.add(run.id)
             yield run
 
-    def _recorded(self, within: CallFilter, jumps: int) -> Iterator[RunRow]:
+    def _recorded(self, call_filter: CallFilter, jumps: int) -> Iterator[RunRow]:
         """Yield the runs of the newest calls.
 
-        If long runs have all searched calls, the search continues before the start of the longest.
+        A few long runs may contain all `SEARCHED_CALLS`. The search then continues before the start
+        of the longest run, up to `jumps` times.
         """
         control = self._control
-        far = SEARCHED_CALLS if self._rows else 0
+        searched_calls = SEARCHED_CALLS if self._rows else 0
         longest = None
-        for run in call_pages.runs(control, within.network, far=far, having=within):
+        for run in call_pages.runs(
+            control, call_filter.network, far=searched_calls, having=call_filter
+        ):
             longest = run if longest is None or run.calls > longest.calls else longest
             yield run
-        if not far or control.store.traffic.calls.count(structs.replace(within, most=far)) <= far:
+        if (
+            not searched_calls
+            or control.store.traffic.calls.count(structs.replace(call_filter, most=searched_calls))
+            <= searched_calls
+        ):
             return
         beside = () if self.is_cut else self._beside_long_runs()
         self.is_cut = True
         if jumps and longest and longest.began_at:
-            earlier = self._recorded(structs.replace(within, until=longest.began_at), jumps - 1)
+            earlier = self._recorded(
+                structs.replace(call_filter, until=longest.began_at), jumps - 1
+            )
             yield from _merged(beside, earlier)
 
     def _beside_long_runs(self) -> Iterator[RunRow]:
-        """Yield the open runs and the last ones of each task, which long runs may hide."""
-        within = self._within
+        """Yield the open runs and the last runs of each task, which long runs may hide."""
+        call_filter = self._call_filter
         store = self._control.store
-        if within.version or within.tags or within.socket:
+        if call_filter.version or call_filter.tags or call_filter.socket:
             return
-        places = [(socket.network, socket.name) for socket in store.flows.sockets(within.network)]
+        socket_keys = [
+            (socket.network, socket.name) for socket in store.flows.sockets(call_filter.network)
+        ]
         with suppress(StateDenied):  # an account that may only call
-            latest = store.traffic.run_search.latest_of_sockets(places, self._rows)
+            latest = store.traffic.run_search.latest_of_sockets(socket_keys, self._rows)
             yield from _merged(self._rows_of(latest), self._rows_of(self._by_status(OPEN)))
 
     def _rows_of(self, run_ids: Sequence[RunId]) -> Iterator[RunRow]:
         """Yield the rows of runs in their order, without those that have ceased to exist."""
-        for batch in _batches(run_ids, self._size):
+        for batch in _batches(run_ids, self._batch_size):
             rows = {row.id: row for row in self._control.store.traffic.calls.run_totals(batch)}
             if missing := [run_id for run_id in batch if run_id not in rows]:
                 rows |= {row.id: row for row in self._unstarted_rows(missing)}
@@ -246,18 +269,18 @@ class _Search:
         if others := [run_id for run_id in run_ids if run_id not in queued]:
             runs |= unstarted_runs.read(self._control, others, self._matches)
         for run_id, run in runs.items():
-            self._first_states[run_id] = run.state
+            self._unstarted_states[run_id] = run.state
             network, socket = self._waits.target(run.queue)
             yield RunRow(run_id, network, socket, 0, 0, 0, run.since, None)
 
     def _select(self, candidates: Sequence[RunRow]) -> list[ListedRun]:
         """Return the candidates that match, with their states."""
-        which = self._which
-        rows = [row for row in candidates if self._begins_within(row)]
-        states = {RunId(row.id): self._first_states.pop(row.id, None) for row in candidates}
+        run_filter = self._run_filter
+        rows = [row for row in candidates if self._has_matching_start(row)]
+        states = {RunId(row.id): self._unstarted_states.pop(row.id, None) for row in candidates}
         states |= self._control.store.traffic.runs.states(row.id for row in rows)
         rows = [row.with_state(states[RunId(row.id)]) for row in rows]
-        rows = [row for row in rows if not which.statuses or row.status in which.statuses]
+        rows = [row for row in rows if not run_filter.statuses or row.status in run_filter.statuses]
         waits = self._waits.of_runs([state for row in rows if (state := states[RunId(row.id)])])
         now = self._control.clock.now()
         runs = [
@@ -272,19 +295,19 @@ class _Search:
             )
             for row in rows
         ]
-        if not which.waits:
+        if not run_filter.waits:
             return runs
-        return [run for run in runs if any(wait.kind in which.waits for wait in run.waiting)]
+        return [run for run in runs if any(wait.kind in run_filter.waits for wait in run.waiting)]
 
-    def _begins_within(self, run: RunRow) -> bool:
-        within = self._within
+    def _has_matching_start(self, run: RunRow) -> bool:
+        call_filter = self._call_filter
         began_at = run.began_at
-        if not self._which.includes_start(began_at):
+        if not self._run_filter.includes_start(began_at):
             return False
-        if not within.socket:
+        if not call_filter.socket:
             return True
         queue = queue_of(run.network, run.socket)
-        selected = queue_of(within.network or run.network, SocketName(within.socket))
+        selected = queue_of(call_filter.network or run.network, SocketName(call_filter.socket))
         return selected in (queue, self._history.present(queue, began_at))
 
 

@@ -2,7 +2,7 @@
 
 A small run is loaded whole. Of a large one, these are: some unfinished calls of each kind, the last
 finished ones, the calls above all of these, and the children of the calls that a screen asks for.
-A call with more than `PAGE` children is *wide*; its children are counted in a *survey*.
+If a call has more than `PAGE` children, they are counted, and only some are loaded.
 
 Records that have finished are kept between reads. What costs time in proportion to the size of the
 run is also kept, for a time in that proportion.
@@ -74,17 +74,17 @@ def _repairs(control: Control, recorded: Sequence[Call]) -> dict[str, Repair]:
 
 
 @dataclass
-class _Wide:
-    """The survey of a wide call."""
+class _CountedChildren:
+    """The counted children of a call that has more than `PAGE` children."""
 
     parent: Call | None
-    """Its record at that time."""
+    """The record of that call when the children were counted."""
     totals: Counter[str]
-    """The numbers of its children by socket, with the queued ones."""
+    """The numbers of children by socket, with the queued ones."""
     ids: list[str]
     expires_at: float
     pages: set[Page] = field(default_factory=set)
-    """Those that `ids` contains."""
+    """The pages that `ids` contains."""
 
 
 class RunLoader:
@@ -95,13 +95,13 @@ class RunLoader:
         self._definitions = definitions
         self.queued_steps = QueuedSteps(definitions)
         self._finished: dict[str, Call] = {}
-        self._wide: dict[str, _Wide] = {}
+        self._counted: dict[str, _CountedChildren] = {}
         self._state: RunState
         self._calls: dict[str, Call] = {}
         self._read: set[str] | None = None
         self._sent: dict[str, SentCall] = {}
         self._queued: dict[str, list[QueuedChildren]] = {}
-        """By parent, as the surveys of this read have counted them."""
+        """By parent, as this read has counted them."""
         self._has_all_unfinished = True
         self._has_all_sent = True
 
@@ -171,27 +171,29 @@ class RunLoader:
         parents = {parent for parent, _, _ in pages} - self._read
         self._read |= parents
         self._forget_outdated(parents, control.clock.monotonic())
-        below = branches.children(sorted(parents - self._wide.keys()), PAGE + 1)
-        self._survey(control, [parent for parent, ids in below.items() if len(ids) > PAGE])
-        wide_pages = {page for page in pages if page[0] in self._wide}
-        new_pages = sorted(page for page in wide_pages if page not in self._wide[page[0]].pages)
+        below = branches.children(sorted(parents - self._counted.keys()), PAGE + 1)
+        self._count_children(control, [parent for parent, ids in below.items() if len(ids) > PAGE])
+        counted_pages = {page for page in pages if page[0] in self._counted}
+        new_pages = sorted(
+            page for page in counted_pages if page not in self._counted[page[0]].pages
+        )
         for parent, first in branches.first_children(new_pages).items():
-            self._wide[parent].ids += first
+            self._counted[parent].ids += first
         for page in new_pages:
-            self._wide[page[0]].pages.add(page)
-        ids = {id_ for parent, _, _ in wide_pages for id_ in self._wide[parent].ids}
+            self._counted[page[0]].pages.add(page)
+        ids = {id_ for parent, _, _ in counted_pages for id_ in self._counted[parent].ids}
         ids.update(id_ for some in below.values() if len(some) <= PAGE for id_ in some)
         self._load(control, ids)
 
     def _forget_outdated(self, parents: set[str], now: float) -> None:
-        for parent in parents & self._wide.keys():
-            wide = self._wide[parent]
-            has_changed = wide.parent != self._calls.get(parent)
-            has_ended_since = self._state.has_ended and wide.expires_at < inf
-            if has_changed or has_ended_since or now >= wide.expires_at:
-                del self._wide[parent]
+        for parent in parents & self._counted.keys():
+            counted = self._counted[parent]
+            has_changed = counted.parent != self._calls.get(parent)
+            has_ended_since = self._state.has_ended and counted.expires_at < inf
+            if has_changed or has_ended_since or now >= counted.expires_at:
+                del self._counted[parent]
 
-    def _survey(self, control: Control, parents: Sequence[str]) -> None:
+    def _count_children(self, control: Control, parents: Sequence[str]) -> None:
         if not parents:
             return
         for parent, survey in control.store.traffic.branches.survey(self._run_id, parents).items():
@@ -204,7 +206,7 @@ class RunLoader:
             expires_at = control.clock.monotonic() + keeping_time(totals.total())
             if self._state.has_ended or (is_closed and not survey.queued):
                 expires_at = inf
-            self._wide[parent] = _Wide(call, totals, [*survey.ids], expires_at)
+            self._counted[parent] = _CountedChildren(call, totals, [*survey.ids], expires_at)
 
     def outline(self, control: Control) -> RunRecords:
         """Return the records so far, without further queries; enough to choose the next ones."""
@@ -257,12 +259,14 @@ class RunLoader:
         branches = control.store.traffic.branches
         tallies = defaultdict[str, Tally](Counter)
         parents = self._calls.keys() if self._read is None else self._read
-        wide = sorted(self._wide.keys() & parents)
-        for parent, socket, status, number in branches.count_unfinished(self._run_id, wide):
+        counted_parents = sorted(self._counted.keys() & parents)
+        for parent, socket, status, number in branches.count_unfinished(
+            self._run_id, counted_parents
+        ):
             tallies[parent][socket, status] += number
         status = CallStatus.CANCELLED if self._state.has_ended else CallStatus.QUEUED
         with suppress(StateDenied):
-            senders = wide if self._has_all_sent else sorted(parents)
+            senders = counted_parents if self._has_all_sent else sorted(parents)
             uncounted = [parent for parent in senders if parent not in self._queued]
             counted = branches.count_queued(self._run_id, uncounted)
             for sample, number in chain(counted, *self._queued.values()):
@@ -277,11 +281,11 @@ class RunLoader:
         for call in known:
             if not call.replays:
                 loaded[call.parent][call.socket, call.status] += 1
-        wide = self._wide.keys() & (self._read or set())
+        counted_parents = self._counted.keys() & (self._read or set())
         further = {}
-        for parent in wide | unfinished.keys():
+        for parent in counted_parents | unfinished.keys():
             tally = Tally(unfinished.get(parent, ())) - loaded[parent]
-            ended = self._wide[parent].totals.copy() if parent in wide else Counter()
+            ended = self._counted[parent].totals.copy() if parent in counted_parents else Counter()
             for (socket, _), number in (tally + loaded[parent]).items():
                 ended[socket] -= number
             tally.update({(socket, CallStatus.FINISHED): n for socket, n in (+ended).items()})

@@ -91,8 +91,8 @@ def _descent(control: Control, call_id: CallId) -> list[Call]:
 
 
 def _of_socket(control: Control, run_calls: Sequence[Call], socket: Socket) -> list[Call]:
-    places = renamed_queues.present_sockets(control, run_calls)
-    return [call for call in run_calls if places[call.id] == (socket.network, socket.name)]
+    sockets_by_call = renamed_queues.present_sockets(control, run_calls)
+    return [call for call in run_calls if sockets_by_call[call.id] == (socket.network, socket.name)]
 
 
 def _has_finished(call: Call) -> bool:

@@ -1,8 +1,9 @@
 """Cancels by tags: the whole runs that have them, or only the calls that received them.
 
 One run may have several values of a tag: a task sends one call with `order=11` and one with
-`order=12`. To cancel that run for `order=12` would end *other work*, so the user must choose
-between the whole run and only the tagged calls. `planning/tagged_calls.py` has the rules.
+`order=12`. To cancel that run for `order=12` would also end the work of `order=11`, so the user
+must choose between the whole run and only the tagged calls. `planning/tagged_calls.py` has the
+rules.
 """
 
 from __future__ import annotations
@@ -93,7 +94,7 @@ def refuse_tagged(control: Control, runs: Sequence[OpenRun]) -> None:
     """Refuse to cancel only the tagged calls of runs, if other calls would end with them.
 
     Raises:
-        Refused: they would, or it is not known which calls are tagged or would end.
+        Refused: other calls would end, or it is not known which calls are tagged or would end.
     """
     for run in runs:
         if run.tagged is None:
@@ -126,9 +127,9 @@ def open_runs(control: Control, selector: Selector) -> list[OpenRun]:
     If a join by a field continues a run in another one, that counts, too.
 
     Raises:
-        InvalidInput: it is empty.
+        InvalidInput: the selector is empty.
         NotFound: no run matches.
-        Refused: all have ended, or they are more than `MOST_RUNS`.
+        Refused: all matching runs have ended, or they are more than `MOST_RUNS`.
     """
     control.refuse_readonly()
     if not selector:
@@ -136,18 +137,20 @@ def open_runs(control: Control, selector: Selector) -> list[OpenRun]:
     run_ids = call_selectors.run_ids(control, CallFilter(tags=selector), MOST_RUNS + 1)
     if len(run_ids) > MOST_RUNS:
         raise Refused(f"more than {MOST_RUNS:,} runs match", remedy="add another tag")
-    keyed = {term: {call.id for call in control.store.tags.keyed_calls(term)} for term in selector}
-    left: dict[RunId, OpenRun] = {}
+    keyed_calls = {
+        term: {call.id for call in control.store.tags.keyed_calls(term)} for term in selector
+    }
+    open_by_id: dict[RunId, OpenRun] = {}
     matching = set(run_ids)
     for run_id in run_ids:
-        for run in _continuing(control, run_id, keyed, matching):
-            left[run.id] = _combined(left[run.id], run) if run.id in left else run
-    if not left:
+        for run in _open_runs_from(control, run_id, keyed_calls, matching):
+            open_by_id[run.id] = _combined(open_by_id[run.id], run) if run.id in open_by_id else run
+    if not open_by_id:
         raise Refused(
             f"nothing to cancel: {plural(len(run_ids), 'run')} with this tag ended already",
             remedy=unread_warning(control, selector, ()),
         )
-    return list(left.values())
+    return list(open_by_id.values())
 
 
 def unread_warning(control: Control, selector: Selector, runs: Sequence[OpenRun]) -> str:
@@ -161,7 +164,8 @@ def unread_warning(control: Control, selector: Selector, runs: Sequence[OpenRun]
     with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
         depths = backlog.depths(control, sockets)
         waiting = {sockets[queue]: depth.ready + depth.delayed for queue, depth in depths.items()}
-        if sum(waiting.values()) > sum(not run.calls for run in runs):  # these are known
+        known_queued_runs = sum(not run.calls for run in runs)
+        if sum(waiting.values()) > known_queued_runs:
             tasks = first_of(sorted(name for name, count in waiting.items() if count))
             return (
                 f"waiting calls of {tasks} are not cancelled if only their input has the tag and "
@@ -171,7 +175,7 @@ def unread_warning(control: Control, selector: Selector, runs: Sequence[OpenRun]
 
 
 def _combined(first: OpenRun, second: OpenRun) -> OpenRun:
-    """Return a run in which two matching ones continue."""
+    """Merge two results for one run, in which two matching runs continue."""
     tagged = None if first.tagged is None or second.tagged is None else first.tagged | second.tagged
     return OpenRun(
         id=first.id,
@@ -182,12 +186,12 @@ def _combined(first: OpenRun, second: OpenRun) -> OpenRun:
     )
 
 
-def _continuing(
-    control: Control, run_id: RunId, keyed: dict[str, set[CallId]], matching: set[RunId]
+def _open_runs_from(
+    control: Control, run_id: RunId, keyed_calls: dict[str, set[CallId]], matching: set[RunId]
 ) -> list[OpenRun]:
     """Return a run and those that continue it, if they are open.
 
-    `keyed` has, for each term, the calls that were sent with it as their key.
+    `keyed_calls` has, for each term, the calls that were sent with it as their key.
     """
     traced: list[Call] = []
     with suppress(NotFound):
@@ -196,30 +200,30 @@ def _continuing(
     for call in traced:
         runs.setdefault(call.run_id, []).append(call)
     states = control.store.traffic.runs.states(runs)
-    left = {
+    open_calls = {
         id_: own for id_, own in runs.items() if tagged_calls.may_continue(states.get(id_), own)
     }
-    if not left:
+    if not open_calls:
         return []
     receivers = [row for id_ in runs for row in control.store.tags.receivers(id_)]
-    with_key = {run_id, *(call.id for call in traced)} & set[str]().union(*keyed.values())
-    others = tagged_calls.other_tags({tag for tag, _ in receivers}, tuple(keyed))
+    with_key = {run_id, *(call.id for call in traced)} & set[str]().union(*keyed_calls.values())
+    others = tagged_calls.other_tags({tag for tag, _ in receivers}, tuple(keyed_calls))
     tagged = _tagged(
-        control, traced, receivers, {term: with_key & ids for term, ids in keyed.items()}
+        control, traced, receivers, {term: with_key & ids for term, ids in keyed_calls.items()}
     )
     is_mixed = any(
         id_ in (tagged or ()) and f"{tag.name}={tag.value}" in others for tag, id_ in receivers
     )
     if with_key:
         others += tagged_calls.other_keys(traced, tagged or with_key)
-    for id_ in sorted(left.keys() - matching):
+    for id_ in sorted(open_calls.keys() - matching):
         sent = control.store.traffic.runs.unrecorded(id_)
-        others += tagged_calls.other_calls(left[id_], sent, tagged or ())
+        others += tagged_calls.other_calls(open_calls[id_], sent, tagged or ())
     return [
         OpenRun(
             id=id_, calls=run_calls, tagged=tagged, others=others, has_others_in_tagged=is_mixed
         )
-        for id_, run_calls in left.items()
+        for id_, run_calls in open_calls.items()
     ]
 
 
@@ -227,16 +231,16 @@ def _tagged(
     control: Control,
     traced: Sequence[Call],
     receivers: Sequence[tuple[Tag, str]],
-    keyed: dict[str, set[str]],
+    keyed_calls: dict[str, set[str]],
 ) -> frozenset[str] | None:
     """Return the calls that match each term, themselves or by an ancestor.
 
     Returns None if that is not recorded.
     """
     traffic = control.store.traffic
-    later = tagged_calls.later_calls(call_descent.links(control, traced))
+    successors = tagged_calls.later_calls(call_descent.links(control, traced))
     by_term = []
-    for term, with_key in keyed.items():
+    for term, with_key in keyed_calls.items():
         ids = [CallId(id_) for tag, id_ in receivers if tagged_calls.matches(tag, term)]
         # An earlier release recorded tags without the call that received them.
         if "" in ids:
@@ -244,7 +248,7 @@ def _tagged(
         # A function gives its tag to the first ID of a key, which may have been used again.
         latest = traffic.keys.present(traced[0].network, ids).values() if traced else ids
         receiving = {id_ for id_ in latest if id_ in ids or id_ in {call.id for call in traced}}
-        by_term.append(tagged_calls.reachable({*receiving, *with_key}, later))
+        by_term.append(tagged_calls.reachable({*receiving, *with_key}, successors))
     return frozenset(set.intersection(*by_term))
 
 
@@ -263,34 +267,38 @@ def request_tagged(control: Control, runs: Sequence[OpenRun]) -> list[Cancelled]
         else _request_calls(control, run, runs)
         for run in runs
     ]
-    if not (
-        effective := [gone for gone in requested if gone.only is None or gone.only or gone.left]
-    ):
+    effective = [outcome for outcome in requested if _has_effect(outcome)]
+    if not effective:
         raise Refused("nothing to cancel: the calls with this tag ended already")
     return effective
 
 
-def _request_calls(control: Control, run: OpenRun, every: Sequence[OpenRun]) -> Cancelled:
+def _has_effect(outcome: Cancelled) -> bool:
+    is_whole_run = outcome.only is None
+    return is_whole_run or bool(outcome.only or outcome.left)
+
+
+def _request_calls(control: Control, run: OpenRun, all_runs: Sequence[OpenRun]) -> Cancelled:
     tagged = run.tagged or frozenset()
     ended = {call.id for call in run.calls if not tagged_calls.may_run(call)}
-    elsewhere = {call.id for other in every if other is not run for call in other.calls}
+    elsewhere = {call.id for other in all_runs if other is not run for call in other.calls}
     uncaught = [call for call in run.calls if call.id in tagged and not call.is_caught]
     failed = [call for call in uncaught if call.status is CallStatus.FAILED]
     ids = removed_failures.cancel(control, failed) if failed else []
     # A failure may have been given up while its retry was queued.
-    lost = [call for call in run.calls if call.id in tagged and call.failure]
-    tagged = tagged.union(*control.store.traffic.retries.find_retries(lost).values())
+    with_failure = [call for call in run.calls if call.id in tagged and call.failure]
+    tagged = tagged.union(*control.store.traffic.retries.find_retries(with_failure).values())
     sent = control.store.traffic.runs.unrecorded(run.id)
-    left = sum(call.parent in tagged and call.id not in tagged for call in sent)
-    clean_up = control.store.traffic.cancels.find_cleaning_up(run.calls)
-    clean_up |= {call.id for call in sent if call.cleans_up}
-    for id_ in sorted(tagged - ended - elsewhere - clean_up):
+    uncancelled = sum(call.parent in tagged and call.id not in tagged for call in sent)
+    cleaning_up = control.store.traffic.cancels.find_cleaning_up(run.calls)
+    cleaning_up |= {call.id for call in sent if call.cleans_up}
+    for id_ in sorted(tagged - ended - elsewhere - cleaning_up):
         try:
             ids.append(cancellations.request(control, id_))
         except Refused:  # it has just ended, only its clean-up is left, or it waits in a join
             cancellations.check_locks(control, id_)
             record = control.store.traffic.calls.get(id_)
-            left += record.status not in TERMINAL and not record.started_at
+            uncancelled += record.status not in TERMINAL and not record.started_at
     return Cancelled(
-        run_id=run.id, calls=len(ids), values=0, canvases=0, only=tuple(ids), left=left
+        run_id=run.id, calls=len(ids), values=0, canvases=0, only=tuple(ids), left=uncancelled
     )

@@ -1,10 +1,11 @@
 """Finds the tasks of a Celery or Django application, where they run, and what executors need.
 
-`probes.py` imports the application in a separate process, and returns a `Report`. The tasks then
-run either *in place*, in the project's directory and with its interpreter, or in a *copy* that is
-uploaded to the hosts. A recipe chooses by its source (`path` or `project`); without one, `_choose`
-does. The import *at home* is that in the project's directory, with which a trial import in a copy
-is compared. `keys` are recipe keys that the application's processors get.
+`probes.py` imports the application in a separate process, and returns a `Report`. With the source
+`path`, the tasks run in the project's directory and with its interpreter. With `project`, they run
+in files that are uploaded to the hosts. Without a source, `_choose` decides. Before an upload, the
+import in the project's directory (`HomeImport`) is compared with an import in a temporary copy.
+
+`keys` are recipe keys that the application's processors get.
 """
 
 from __future__ import annotations

@@ -25,11 +25,11 @@ _TRANSLATIONS = ".mo"
 
 def source_line(source: Source, kind: str) -> str:
     """Return the recipe line to run an application in a copy (`project`) or in place (`path`)."""
-    place = f"path: {source.path or '.'}"
+    source_keys = f"path: {source.path or '.'}"
     if kind == "project":
-        place = f"project: ., {place}" if source.path else "project: ."
+        source_keys = f"project: ., {source_keys}" if source.path else "project: ."
     target = source.target if source.target == source.application else "[COMMAND, ...]"
-    return f"source: {{{place}, {source.framework}: {target}}}"
+    return f"source: {{{source_keys}, {source.framework}: {target}}}"
 
 
 class CopyDifferences:

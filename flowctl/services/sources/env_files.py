@@ -2,7 +2,7 @@
 
 Each file becomes one secret, with its variables as JSON. An entry with `shell` instead of a path
 takes the named variables from this process. A planner may be unable to decrypt the secret, so it
-detects a change by the *fingerprint*, a salted hash that is stored beside it.
+detects a change by a salted hash, the `fingerprint`, which is stored beside the secret.
 """
 
 from __future__ import annotations
@@ -260,8 +260,8 @@ def parse(
             unset.append(str(line))
     if unset:
         noun = "lines" if len(unset) > 1 else "line"
-        place = f"{source}, {noun} {first_of(unset)}"
-        warn(f"{place}: a variable is not set, and is left out; set it, or write ${{NAME:-}}")
+        location = f"{source}, {noun} {first_of(unset)}"
+        warn(f"{location}: a variable is not set, and is left out; set it, or write ${{NAME:-}}")
     return {name: value for name, value in values.items() if not name.startswith("FLOWCTL_")}
 
 
@@ -278,7 +278,9 @@ def _entries(text: str, source: str) -> Iterator[tuple[int, str, str | None, boo
             yield line, name, value, bool(_SINGLE_QUOTED.match(written))
 
 
-def _expand(value: str, known: Mapping[str, str], place: str, depth: int = 0) -> tuple[str, bool]:
+def _expand(
+    value: str, known: Mapping[str, str], location: str, depth: int = 0
+) -> tuple[str, bool]:
     """Return a value with its references replaced, and whether each had a value or a default."""
     parts = []
     position = 0
@@ -287,15 +289,15 @@ def _expand(value: str, known: Mapping[str, str], place: str, depth: int = 0) ->
         parts.append(value[position : reference.start()])
         name, skips_empty, operator = reference.groups()
         position = (
-            _end_of_word(value, reference.end(), place, depth) if operator else reference.end()
+            _end_of_word(value, reference.end(), location, depth) if operator else reference.end()
         )
         is_set = name in known and bool(known[name] or not skips_empty)
         if operator == ("+" if is_set else "-"):
             text, has_values = _expand(
-                value[reference.end() : position - 1], known, place, depth + 1
+                value[reference.end() : position - 1], known, location, depth + 1
             )
         elif operator == "?" and not is_set:
-            raise InvalidInput(f"{place}: a required variable is not set", remedy="set it")
+            raise InvalidInput(f"{location}: a required variable is not set", remedy="set it")
         else:
             text = known[name] if is_set else ""
             has_values = is_set or bool(operator)
@@ -304,14 +306,14 @@ def _expand(value: str, known: Mapping[str, str], place: str, depth: int = 0) ->
     return "".join([*parts, value[position:]]), is_complete
 
 
-def _end_of_word(value: str, start: int, place: str, depth: int) -> int:
+def _end_of_word(value: str, start: int, location: str, depth: int) -> int:
     """Return the position after the brace that closes a reference, which may contain others."""
     if depth >= _MAX_DEPTH:
-        raise InvalidInput(f"{place}: references are nested too deeply")
+        raise InvalidInput(f"{location}: references are nested too deeply")
     level = 1
     for brace in _BRACE.finditer(value, start):
         level += -1 if brace[0] == "}" else 1
         if not level:
             return brace.end()
     remedy = "add it, or put the value in single quotes"
-    raise InvalidInput(f'{place}: a reference lacks its closing "}}"', remedy=remedy)
+    raise InvalidInput(f'{location}: a reference lacks its closing "}}"', remedy=remedy)

@@ -55,13 +55,13 @@ def remote_commits(url: str) -> dict[str, str]:
     return {name.removesuffix("^{}"): commit for commit, _, name in pairs}
 
 
-def _git(url: str, folder: str, *words: str, timeout: float = _TIMEOUT) -> bytes:
-    command = ["git", *words]
+def _git(url: str, folder: str, *arguments: str, timeout: float = _TIMEOUT) -> bytes:
+    command = ["git", *arguments]
     try:
         process = subprocess.run(
             command,
             cwd=folder,
-            env=git_environment() | _ssh_variables(words),
+            env=git_environment() | _ssh_variables(arguments),
             stdin=subprocess.DEVNULL,
             capture_output=True,
             timeout=timeout,
@@ -79,12 +79,15 @@ def _git(url: str, folder: str, *words: str, timeout: float = _TIMEOUT) -> bytes
     return process.stdout
 
 
-def _ssh_variables(words: Sequence[str]) -> dict[str, str]:
+def _ssh_variables(arguments: Sequence[str]) -> dict[str, str]:
     """Return the variable with which ssh tries no password.
 
     There is none if it would override a setting of the user.
     """
-    if words[0] not in ("fetch", "ls-remote") or os.environ.keys() & {"GIT_SSH", "GIT_SSH_COMMAND"}:
+    if arguments[0] not in ("fetch", "ls-remote") or os.environ.keys() & {
+        "GIT_SSH",
+        "GIT_SSH_COMMAND",
+    }:
         return {}
     configured = subprocess.run(
         ["git", "config", "core.sshCommand"],
@@ -142,11 +145,11 @@ class Repository:
             return self._find(ref)
         return "FETCH_HEAD"
 
-    def _git(self, *words: str, timeout: float = _TIMEOUT) -> bytes:
-        return _git(self._source.url, self._folder, *words, timeout=timeout)
+    def _git(self, *arguments: str, timeout: float = _TIMEOUT) -> bytes:
+        return _git(self._source.url, self._folder, *arguments, timeout=timeout)
 
-    def _fetch(self, *words: str) -> None:
-        self._git("fetch", "--quiet", "--no-tags", *words, timeout=_FETCH_TIMEOUT)
+    def _fetch(self, *arguments: str) -> None:
+        self._git("fetch", "--quiet", "--no-tags", *arguments, timeout=_FETCH_TIMEOUT)
 
     def _find(self, commit: str) -> str:
         """Return a commit that the remote does not serve alone, or that is abbreviated."""
@@ -168,9 +171,9 @@ class Repository:
 
     def may_have(self, path: str) -> bool:
         """Return whether a path exists, or leads into a submodule or link of unknown content."""
-        place = PurePosixPath(posixpath.normpath(path))
-        is_unknown = any(self._modes.get(str(above)) in _ELSEWHERE for above in place.parents)
-        return is_unknown or str(place) in self._modes or not place.parts
+        normalized = PurePosixPath(posixpath.normpath(path))
+        is_unknown = any(self._modes.get(str(above)) in _ELSEWHERE for above in normalized.parents)
+        return is_unknown or str(normalized) in self._modes or not normalized.parts
 
     def is_file(self, path: str) -> bool:
         """Return whether a path is a regular file."""

@@ -29,12 +29,12 @@ def restart_with_latest(
     A commit stays if the user may not change code, or if its ref cannot be read. Copies follow
     their original.
     """
-    fixed = [
+    pinned = [
         candidate
         for candidate in processors
         if candidate.spec.source.commit and candidate.spec.original is None
     ]
-    latest = _latest(control, fixed) if fixed else []
+    latest = _latest(control, pinned) if pinned else []
 
     def work() -> T:
         for processor, source in latest:

@@ -1,7 +1,7 @@
 """The dotenv files that the import of an application reads, and that are not uploaded.
 
-In an uploaded copy, tasks get the variables of such a file through `env_file`, but not the file.
-The *trial import* (`trial_imports.py`) tests that, and `home` is the import in the project.
+After an upload, tasks get the variables of such a file through `env_file`, but not the file.
+`trial_imports.py` tests whether that is enough.
 """
 
 from __future__ import annotations

@@ -79,15 +79,17 @@ def _accepted_indexes(dependencies: Dependencies, lock: Table) -> list[str]:
     packages = lock.get("package", [])
     registries = {package["source"].get("registry", "") for package in packages}
     locked = sorted(registry for registry in registries if "://" in registry)
-    places = project_indexes.uv_places(dependencies, dependencies.top)
-    if not places:
+    index_settings = project_indexes.uv_places(dependencies, dependencies.top)
+    if not index_settings:
         return locked
-    addresses = unlocked.addresses([places, [dig(package, "metadata") for package in packages]])
+    addresses = unlocked.addresses(
+        [index_settings, [dig(package, "metadata") for package in packages]]
+    )
     known = {re.sub(r"//[^/]*@", "//", address).rstrip("/") for address in addresses}
     named = [index for index in locked if index.rstrip("/") in known]
-    defaults = [index for index in places.get("index", ()) if index.get("default")]
+    defaults = [index for index in index_settings.get("index", ()) if index.get("default")]
     # Only one index can have been the default of a machine; another is a former one of the project.
-    if defaults or "index-url" in places or len(locked) - len(named) > 1:
+    if defaults or "index-url" in index_settings or len(locked) - len(named) > 1:
         return named
     return locked
 

@@ -1,9 +1,8 @@
 """The code of a planned network: the commits of its git sources, and what builds would find.
 
-A branch or tag becomes a commit when the plan is made. It is stored in the source, so versions and
-plans contain it, and all workers run it whenever they start.
-
-To *fix* a source is to give it its commit, or for a project its snapshot (`project_code.py`).
+A plan pins each source: a branch or tag becomes a commit, and a project gets a snapshot
+(`project_code.py`). Both are stored in the source, so versions and plans contain them, and all
+workers run the same code whenever they start.
 """
 
 from __future__ import annotations
@@ -58,7 +57,7 @@ class PlannedCode:
         self._listed: dict[str, dict[str, str] | None] = {}
         self.warnings: list[str] = []
 
-    def fix(
+    def pin(
         self, spec: NetworkSpec, present: NetworkSpec | None, projects: ProjectCode
     ) -> NetworkSpec:
         """Return a network with the commits of its git sources and the snapshots of its projects.
@@ -67,11 +66,11 @@ class PlannedCode:
             Refused: a ref, commit or folder does not exist.
         """
         known = {processor.name: processor for processor in present.processors} if present else {}
-        with_snapshots = projects.fix_all(known, is_recipe=self._origin is Origin.RECIPE)
+        with_snapshots = projects.pin_all(known, is_recipe=self._origin is Origin.RECIPE)
         return replace(
             spec,
             processors=tuple(
-                self._fix(processor, known.get(processor.name)) for processor in with_snapshots
+                self._pin(processor, known.get(processor.name)) for processor in with_snapshots
             ),
         )
 
@@ -94,7 +93,7 @@ class PlannedCode:
             )
         return listed.get(name, "")
 
-    def _fix(self, spec: ProcessorSpec, present: ProcessorSpec | None) -> ProcessorSpec:
+    def _pin(self, spec: ProcessorSpec, present: ProcessorSpec | None) -> ProcessorSpec:
         if spec.source.kind is SourceKind.GIT:
             spec = replace(spec, source=replace(spec.source, commit=self._commit(spec, present)))
         is_new = present is None or _code(spec) != _code(present)

@@ -124,12 +124,12 @@ class Report(Struct, frozen=True, kw_only=True):
 
         The path of the file is relative to `start`.
         """
-        places = [
+        locations = [
             f" ({os.path.relpath(file, start)}:{line})"
             for file, line in self.frames
             if Path(file).is_relative_to(folder.resolve()) and "site-packages" not in file
         ]
-        return printable("".join(places[-1:]))
+        return printable("".join(locations[-1:]))
 
 
 class HomeImport(NamedTuple):

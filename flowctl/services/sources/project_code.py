@@ -1,10 +1,7 @@
-"""The snapshots of project sources.
+"""Chooses the snapshots of projects for a plan, and reads them for plans, trials and displays.
 
-They are chosen when a plan is made, and read for plans, trials and displays.
-
-A *snapshot* is the ID of the uploaded files of a directory; equal files give the same ID. *Blobs*
-are stored contents by their digest (`model/networks/snapshots.py`). To *fix* a processor is to
-write the snapshot into its source, so that all hosts run the same files.
+A plan pins the source of a processor to a snapshot (`model/networks/snapshots.py`), so that all
+hosts run the same files. Equal files give the same snapshot.
 """
 
 from __future__ import annotations
@@ -62,19 +59,19 @@ class ProjectCode:
         self._directory = cache(self._read_directory)
         self.entries = cache(self._entries)
 
-    def fix_all(self, present: dict[str, ProcessorSpec], *, is_recipe: bool) -> list[ProcessorSpec]:
-        """Return the processors of the network with their snapshots; raises as `fix` does."""
+    def pin_all(self, present: dict[str, ProcessorSpec], *, is_recipe: bool) -> list[ProcessorSpec]:
+        """Return the processors of the network with their snapshots; raises as `pin` does."""
         processors = self._spec.processors
         if ssh_calls.is_host() and any(spec.source.project for spec in processors):
-            fixed, blobs, warnings = _fix_on_client(
+            pinned, blobs, warnings = _pin_on_client(
                 self._control, self._spec, present, is_recipe=is_recipe, warns=self._warns
             )
             self.blobs |= blobs
             self.warnings += warnings
-            return fixed
-        return [self.fix(spec, present.get(spec.name), is_recipe=is_recipe) for spec in processors]
+            return pinned
+        return [self.pin(spec, present.get(spec.name), is_recipe=is_recipe) for spec in processors]
 
-    def fix(
+    def pin(
         self, spec: ProcessorSpec, present: ProcessorSpec | None, *, is_recipe: bool
     ) -> ProcessorSpec:
         """Return a processor with the snapshot of its project.
@@ -99,14 +96,14 @@ class ProjectCode:
             self._check_given(spec.name, source, is_recipe=is_recipe)
         # The same files in another directory, such as the checkout of a colleague, are no change.
         project = was.project if is_recipe and snapshot == was.snapshot else source.project
-        fixed = replace(spec, source=replace(source, project=project, snapshot=snapshot))
+        pinned = replace(spec, source=replace(source, project=project, snapshot=snapshot))
         if snapshot in self.blobs:
             if source.module:
-                self._check_module(fixed)
-            listed = self._check_dependencies(fixed)
+                self._check_module(pinned)
+            listed = self._check_dependencies(pinned)
             if self._warns:
-                self._check_upload(fixed, source.project, listed, is_new=present is None)
-        return fixed
+                self._check_upload(pinned, source.project, listed, is_new=present is None)
+        return pinned
 
     def _check_upload(
         self, spec: ProcessorSpec, folder: str, listed: Dependencies, *, is_new: bool
@@ -282,16 +279,18 @@ class ProjectCode:
     def content(self, snapshot: str, path: str) -> bytes | None:
         """Return the content of a file of a snapshot; None if there is no such file."""
         entries = self.entries(snapshot)
-        place = ""
+        location = ""
 
         def blob(entry: StoredFile) -> bytes:
             return self._read(snapshot, [entry.digest])[entry.digest]
 
         for name in path.split("/"):
-            place = posixpath.normpath(posixpath.join(place, name))
-            if place in entries and entries[place].kind == "link":  # its target has no links
-                place = posixpath.normpath(f"{place}/../{os.fsdecode(blob(entries[place]))}")
-        stored = entries.get(place)
+            location = posixpath.normpath(posixpath.join(location, name))
+            if location in entries and entries[location].kind == "link":  # its target has no links
+                location = posixpath.normpath(
+                    f"{location}/../{os.fsdecode(blob(entries[location]))}"
+                )
+        stored = entries.get(location)
         return blob(stored) if stored and stored.kind != "folder" else None
 
     def text(self, source: Source) -> tuple[str, str] | None:
@@ -321,7 +320,7 @@ class ProjectCode:
 
 
 @ssh_calls.on_client
-def _fix_on_client(
+def _pin_on_client(
     control: Control,
     spec: NetworkSpec,
     present: dict[str, ProcessorSpec],
@@ -330,7 +329,7 @@ def _fix_on_client(
     warns: bool,
 ) -> tuple[list[ProcessorSpec], Blobs, list[str]]:
     projects = ProjectCode(control, spec, warns=warns)
-    return projects.fix_all(present, is_recipe=is_recipe), projects.blobs, projects.warnings
+    return projects.pin_all(present, is_recipe=is_recipe), projects.blobs, projects.warnings
 
 
 @ssh_calls.on_host

@@ -69,30 +69,30 @@ def _import_in_copy(
         OSError: the copy cannot be written.
     """
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as top:
-        place = _Place(source, Path(top).resolve())
-        copy_project(source.project, place.root, source.exclude, map(Path, env_files))
+        folder = _CopyFolder(source, Path(top).resolve())
+        copy_project(source.project, folder.root, source.exclude, map(Path, env_files))
         of_host = {name: value for name, value in os.environ.items() if _OF_HOSTS.fullmatch(name)}
-        import_path = place.import_path(home.report, environ.get("PYTHONPATH", ""))
+        import_path = folder.import_path(home.report, environ.get("PYTHONPATH", ""))
         environ = {**of_host, **environ, "PYTHONPATH": import_path}
-        copied = report_of(place.source, environ, home.report.interpreter)
+        copied = report_of(folder.source, environ, home.report.interpreter)
     if copied.failure:
         kind = f"no module {copied.missing}" if copied.missing else copied.failure.partition(":")[0]
         return Trial(
-            kind + copied.place_in(place.root, place.root), moved=place.inside(home.report)
+            kind + copied.place_in(folder.root, folder.root), moved=folder.inside(home.report)
         )
     values = _values(home.report, variables)
-    changed = _different(values, _values(copied, variables, place.in_project))
+    changed = _different(values, _values(copied, variables, folder.in_project))
     changed -= {name for name, path in home.report.path_settings.items() if path in env_files}
     if changed and not (again := report_of(source, home.environ, home.report.interpreter)).failure:
         changed -= _different(values, _values(again, variables))  # times and random values
     settings = {name.partition(".")[0] for name in changed}
-    return Trial("", tuple(sorted(settings)), place.moved(copied))
+    return Trial("", tuple(sorted(settings)), folder.moved(copied))
 
 
-class _Place:
-    """The place of a copy.
+class _CopyFolder:
+    """The folder of a temporary copy of the project.
 
-    It has the parents of the project, so that no `..` leaves the temporary folder.
+    The path has the parents of the project, so that no `..` leaves the temporary folder.
     """
 
     def __init__(self, source: Source, top: Path) -> None:

@@ -40,15 +40,15 @@ def mentioned_variables(folder: str, files: Iterable[str]) -> set[str]:
 
 def dotenv_warnings(modules: Mapping[str, bytes], names: Collection[str]) -> Iterator[str]:
     """Yield a warning if functions in these modules (by path) open a file of these names."""
-    places = [
+    locations = [
         f"{printable(path)}:{line}"
         for path, content in sorted(modules.items())
         for line in sorted(_reading_lines(content, names))
     ]
-    if places:
+    if locations:
         yield (
             f"tasks do not get {first_of(sorted(names))} as a file, but functions open it: "
-            f"{first_of(places)}; read the variables from os.environ"
+            f"{first_of(locations)}; read the variables from os.environ"
         )
 
 

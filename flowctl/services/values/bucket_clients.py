@@ -98,10 +98,10 @@ def _settings_errors(url: str) -> Iterator[None]:
     # The last three come from invalid endpoints, expired tokens and `credential_process`.
     except (BotoCoreError, ClientError, ValueError, RuntimeError, OSError) as error:
         names = sorted(name for name in os.environ if name.startswith("AWS_"))
-        places = ", ".join([*names, "the files in ~/.aws"])
+        locations = ", ".join([*names, "the files in ~/.aws"])
         raise Misconfigured(
             f"the value store {url} cannot be used with the AWS settings of this host: {error}",
-            remedy=f"check {places}",
+            remedy=f"check {locations}",
         ) from error
 
 

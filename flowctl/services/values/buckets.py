@@ -97,8 +97,8 @@ class Bucket:
 
     def get(self, value_id: str, path: Path, *, may_link: bool) -> None:
         """Download a value."""
-        place = self._name, self._prefix + value_id, str(path)
-        self._read(partial(self._client.download_file, *place, Config=self._transfer))
+        arguments = self._name, self._prefix + value_id, str(path)
+        self._read(partial(self._client.download_file, *arguments, Config=self._transfer))
 
     def chunks(self, value_id: str) -> Iterator[bytes]:
         """Yield the content of a value."""
@@ -108,16 +108,16 @@ class Bucket:
 
     def delete(self, value: StoredValue) -> None:
         """Delete an object, and the parts that an interrupted upload left."""
-        place = self._place(value.id)
+        arguments = self._place(value.id)
         with self._as_os_error():
-            self._client.delete_object(**place)
+            self._client.delete_object(**arguments)
         if value.size >= self._transfer.multipart_threshold:
             with suppress(OSError), self._as_os_error():  # a policy may not allow it
                 response = self._client.list_multipart_uploads(
-                    Bucket=self._name, Prefix=place["Key"]
+                    Bucket=self._name, Prefix=arguments["Key"]
                 )
                 for upload in response.get("Uploads", ()):
-                    self._client.abort_multipart_upload(**place, UploadId=upload["UploadId"])
+                    self._client.abort_multipart_upload(**arguments, UploadId=upload["UploadId"])
 
     def names(self) -> list[str]:
         """Return the names of all objects below the prefix; this needs s3:ListBucket."""

@@ -66,8 +66,8 @@ def set_store(control: Control, url: str) -> ChosenStore:
     change_log.note(
         control, "update", f"flowctl store set {url}", (), f"values are stored in {url}"
     )
-    place = stores.place_of(control, stores.resolve(control, url))
-    return ChosenStore(place, needs_host_credentials=is_bucket and credentials is None)
+    location = stores.place_of(control, stores.resolve(control, url))
+    return ChosenStore(location, needs_host_credentials=is_bucket and credentials is None)
 
 
 def _bucket_url(control: Control, url: str) -> str:

@@ -1,7 +1,7 @@
 """The large values of senders: stores what they send, and reads the results that they receive.
 
-A message has a *reference* in place of such a value: a small JSON object with the ID under which a
-store has the content (`portable/formats/references.py`).
+A store has the content of such a value, and the message has only a reference to the content
+(`portable/formats/references.py`).
 """
 
 from __future__ import annotations

@@ -1,10 +1,8 @@
-"""Checks the references in what a sender sends.
+"""Checks the references to stored values (`portable/formats/references.py`) that a sender sends.
 
-Workers fetch every stored value that a message names.
-
-A *reference* is the JSON object that stands for such a value (`portable/formats/references.py`). A
-sender could write one by hand, to let a function read a value that the sender may not read. It
-could also forge the fields of the content that are noted in a reference for tags, joins and limits.
+Workers fetch every stored value that a message names. So a sender could write a reference by hand,
+to let a function read a value that the sender may not read. A sender could also forge the fields of
+the content that a reference notes for tags, joins and limits.
 """
 
 from __future__ import annotations

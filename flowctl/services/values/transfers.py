@@ -134,8 +134,8 @@ def _reading(control: Control, value: StoredValue) -> Iterator[None]:
 
 def _check_size(control: Control, value: StoredValue, length: int) -> None:
     if length != value.size:
-        place = place_of(control, value.store)
-        raise _missing(value.id, f"has {length:,} of its {value.size:,} bytes in {place}")
+        location = place_of(control, value.store)
+        raise _missing(value.id, f"has {length:,} of its {value.size:,} bytes in {location}")
 
 
 def _missing(value_id: str, reason: str) -> NotFound:

@@ -1,8 +1,8 @@
 """Joins with their waiting values and missing arguments.
 
-A join collects the values for the arguments of one call; a socket has a join for each *key*, such
-as a run or the value of a field. A *pile* is the waiting values of one argument under one key.
-Gathers, which collect a list, are listed with the joins. A `Slot` is one waiting value.
+A join collects the values for the arguments of one call. A socket has a separate join for each run,
+or for each value of a field; that is the `key` of the join. Gathers, which collect a list, are
+listed with the joins. A `Slot` is one waiting value.
 
 A join by a field has two keys: the database has a digest of the field (`field_key`), and a
 `JoinRow` shows the field itself, unless the account may not read payloads.
@@ -68,8 +68,8 @@ def of_socket(control: Control, socket: Socket) -> list[JoinRow]:
 def with_keys(control: Control, socket: Socket, keys: Sequence[str]) -> list[JoinRow]:
     """Return some joins of a socket, by their keys in the database, oldest first."""
     queue = _queue_of_socket(socket)
-    piles = control.store.traffic.joins.piles(socket=queue, keys=keys) if keys else []
-    return _join_rows(control, {queue: socket}, piles)
+    waiting_values = control.store.traffic.joins.piles(socket=queue, keys=keys) if keys else []
+    return _join_rows(control, {queue: socket}, waiting_values)
 
 
 def find(control: Control, name: str) -> tuple[JoinRow, list[Slot]]:
@@ -83,9 +83,9 @@ def find(control: Control, name: str) -> tuple[JoinRow, list[Slot]]:
     queue = _queue_of_socket(socket)
     # KEY is either the key in the database, or the field as a row shows it.
     keys = [key, field_key(canonical(key))]
-    piles = control.store.traffic.joins.piles(socket=queue, keys=keys) if key else []
-    if chosen := _join_rows(control, {queue: socket}, piles):
-        return chosen[0], _shown_values(control, socket, piles[0].key)
+    waiting_values = control.store.traffic.joins.piles(socket=queue, keys=keys) if key else []
+    if chosen := _join_rows(control, {queue: socket}, waiting_values):
+        return chosen[0], _shown_values(control, socket, waiting_values[0].key)
     rows = of_socket(control, socket)
     # The row of the oldest join may show a field, which must be looked up like a given KEY.
     if not key and rows and rows[0].key and rows[0].rule != "gather":
@@ -113,12 +113,12 @@ def _queue_of_socket(socket: Socket) -> QueueName:
 
 
 def _join_rows(
-    control: Control, known: dict[QueueName, Socket], piles: Iterable[WaitingValues]
+    control: Control, known: dict[QueueName, Socket], waiting_values: Iterable[WaitingValues]
 ) -> list[JoinRow]:
     grouped: dict[tuple[QueueName, str], list[WaitingValues]] = {}
-    for pile in piles:
-        if pile.socket in known:
-            grouped.setdefault((pile.socket, pile.key), []).append(pile)
+    for of_argument in waiting_values:
+        if of_argument.socket in known:
+            grouped.setdefault((of_argument.socket, of_argument.key), []).append(of_argument)
     plugs = control.store.flows.plugs() if grouped else []
     required = {
         queue: required_inputs(known[queue], plugs) for queue in {queue for queue, _ in grouped}
@@ -127,9 +127,9 @@ def _join_rows(
         _join_row(
             known[queue],
             group[0].field or key,
-            {pile.argument: pile.count for pile in group},
+            {of_argument.argument: of_argument.count for of_argument in group},
             required[queue],
-            min(pile.oldest_at for pile in group),
+            min(of_argument.oldest_at for of_argument in group),
         )
         for (queue, key), group in grouped.items()
     ]

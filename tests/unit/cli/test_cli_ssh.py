@@ -111,7 +111,7 @@ def test_the_host_gets_only_what_the_user_has_named(
         lambda: env_files._present_values(
             EnvFile(secret="s", path="", shell=("PATH",)), {}, "shop", is_stored=False
         ),
-        lambda: project_code._fix_on_client(control, network, {}, is_recipe=True, warns=False),
+        lambda: project_code._pin_on_client(control, network, {}, is_recipe=True, warns=False),
     ):
         with pytest.raises(Refused, match="does not name it"):
             request()

@@ -1,9 +1,7 @@
-"""The places in which the messages of a queue wait, behind one interface.
+"""The storages in which the messages of a queue wait, behind one interface.
 
-Only the backlog uses them.
-
-The *outbox* is a table of messages that are yet to be published. A message leaves the database
-through it, so that the scheduler sends it if this process dies before the broker has confirmed it.
+Only `backlog.py` uses them. A message leaves the database through the outbox, so that the scheduler
+sends the message if this process dies before the broker has confirmed it.
 """
 
 from __future__ import annotations
@@ -25,7 +23,7 @@ PAGE = 500
 """Messages in the database that are read, or taken out, at once."""
 
 
-class Place(ABC):
+class Storage(ABC):
     """A kind of storage for waiting messages.
 
     Only the broker raises `NotFound` for a missing queue.
@@ -36,7 +34,7 @@ class Place(ABC):
 
     @abstractmethod
     def depths(self, queues: Sequence[QueueName]) -> dict[QueueName, Depth]:
-        """Return what this place adds to the depths of these queues."""
+        """Return what this storage adds to the depths of these queues."""
 
     @abstractmethod
     def peek(self, queue: QueueName, limit: int, offset: int) -> list[Message]:
@@ -78,7 +76,7 @@ class Place(ABC):
         ]
 
 
-class BrokerMessages(Place):
+class BrokerMessages(Storage):
     """The messages that can run now."""
 
     def depths(self, queues: Sequence[QueueName]) -> dict[QueueName, Depth]:
@@ -124,7 +122,7 @@ class BrokerMessages(Place):
 
 
 class RequestedMessages(BrokerMessages):
-    """All places, as the scheduler shows them to an account that may only publish."""
+    """All storages, as the scheduler shows them to an account that may only publish."""
 
     def delete(self, queue: QueueName, ids: Sequence[str] | None) -> int:
         """Let the scheduler delete the messages and end their calls."""
@@ -134,7 +132,7 @@ class RequestedMessages(BrokerMessages):
         return sum(broker.remove(queue, message_id) for message_id in ids)
 
 
-class DelayedMessages(Place):
+class DelayedMessages(Storage):
     """Timers, in the order of their due times."""
 
     def depths(self, queues: Sequence[QueueName]) -> dict[QueueName, Depth]:
@@ -172,7 +170,7 @@ class DelayedMessages(Place):
         return count
 
 
-class _ArrivedMessages(Place):
+class _ArrivedMessages(Storage):
     """Messages that a worker has stored in the database; they leave it through the outbox."""
 
     @abstractmethod
@@ -286,8 +284,8 @@ class LeftMessages(_ArrivedMessages):
         return self._control.store.traffic.left_values.take_out(ids, target)
 
 
-IN_ORDER: tuple[type[Place], ...] = (LeftMessages, HeldMessages, BrokerMessages, DelayedMessages)
-"""All places, in the order in which their messages run."""
+IN_ORDER: tuple[type[Storage], ...] = (LeftMessages, HeldMessages, BrokerMessages, DelayedMessages)
+"""All storages, in the order in which their messages run."""
 
 
 def batches(ids: Sequence[str]) -> Iterator[Sequence[str]]:
