@@ -13,7 +13,7 @@ from agentd.local import local_control
 from flowctl import App, Composition, Failure, LocalFlow
 from flowctl.model.calls.calls import Call
 from flowctl.services.calls import failed_calls, retry_checks, retrying
-from flowctl.services.local import run_recipe
+from flowctl.services.local import private_instances
 from flowctl.state.store import Store
 from tests.simulation.histories import AdministeredBroker
 
@@ -148,15 +148,15 @@ app.plug(fork, joined, argument="plain")
 @pytest.fixture
 def flow(store: Store, state_url: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[LocalFlow]:
     """A local flow of the app, once on each kind of database."""
-    private_home = run_recipe.private_home
+    private_home = private_instances.private_home
 
     @contextmanager
     def home_with_store() -> Iterator[Any]:
         with private_home() as settings:
             yield replace(settings, state=state_url)
 
-    monkeypatch.setattr(run_recipe, "private_home", home_with_store)
-    monkeypatch.setattr(run_recipe, "create_state", lambda settings: settings.paths.make())
+    monkeypatch.setattr(private_instances, "private_home", home_with_store)
+    monkeypatch.setattr(private_instances, "create_state", lambda settings: settings.paths.make())
     monkeypatch.setattr(local_control, "MemoryBroker", AdministeredBroker)
     for collection in (PLANS, BROKEN, RAN):
         collection.clear()

@@ -18,7 +18,7 @@ from flowctl.model.networks.flow import NetworkSpec
 from flowctl.portable.tasks.app import App
 from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control
-from flowctl.services.local import imported_code, local, run_recipe
+from flowctl.services.local import imported_code, local, private_instances
 from flowctl.services.networks import embedded_recipes, recipe_reading
 from flowctl.services.networks.recipe_reading import Recipe
 
@@ -128,8 +128,8 @@ def run_local(
         recipe, given, lambda: open_control(load(), name="Flow.run_local")
     )
     with (
-        run_recipe.private_home() as settings,
-        run_recipe.private_control(settings, "Flow.run_local") as control,
+        private_instances.private_home() as settings,
+        private_instances.private_control(settings, "Flow.run_local") as control,
     ):
         results, _ = local.execute(
             control, imported_code.in_place(recipe), given, timeout=timeout, serve=_serve

@@ -68,7 +68,7 @@ from flowctl.recipe.load.embedding import entry
 from flowctl.services.calls import approvals, calls, canvases, handled_failures, outcomes
 from flowctl.services.calls.replies import PendingCall, PendingNetwork, to_pending_call
 from flowctl.services.control import Control
-from flowctl.services.local import imported_code, run_recipe
+from flowctl.services.local import imported_code, private_instances, run_recipe
 from flowctl.services.networks import embedded, embedded_recipes, sockets
 from flowctl.services.runs.run_results import RunEnd
 from flowctl.services.waiting import ConditionState
@@ -129,8 +129,8 @@ class LocalFlow:
         from agentd.local.shared_flow import LOCK, SharedFlow
 
         with ExitStack() as stack:
-            settings = stack.enter_context(run_recipe.private_home())
-            run_recipe.create_state(settings)
+            settings = stack.enter_context(private_instances.private_home())
+            private_instances.create_state(settings)
             run_request = LocalRunRequest(network="", begin=())
             self._flow = SharedFlow(settings, run_request, follows_system=False, seed=self._seed)
             self._control = self._flow.control

@@ -20,7 +20,7 @@ import pytest
 from flowctl.model.calls.call_queries import CallFilter, RunCount
 from flowctl.model.local_run import SocketInputs
 from flowctl.services.control import Control, open_control
-from flowctl.services.local import local, run_recipe
+from flowctl.services.local import local, private_instances, run_recipe
 from flowctl.services.networks import recipe_reading
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.cluster_fixtures import start_cluster
@@ -234,7 +234,7 @@ def by_daemons(
 
 
 def by_itself(recipe: recipe_reading.Recipe, given: list[SocketInputs]) -> dict[str, Any]:
-    with run_recipe.private_home() as settings:
+    with private_instances.private_home() as settings:
         settings.paths.make()
         with open_control(settings) as control:
             control.store.migrate()

@@ -13,7 +13,7 @@ import msgspec
 
 from flowctl.base.config.settings import load
 from flowctl.services.control import open_control
-from flowctl.services.local import run_recipe
+from flowctl.services.local import private_instances, run_recipe
 from flowctl.services.networks.recipe_reading import read
 from tests.bench.figures import Notes
 from tests.bench.options import Options
@@ -90,7 +90,7 @@ def time_flow(home: Path, count: int) -> tuple[float, float]:
     with open_control(settings) as control:
         settings.paths.make()
         control.store.migrate()
-        with run_recipe.running_daemons(settings, control, slots=count + 2):
+        with private_instances.running_daemons(settings, control, slots=count + 2):
             harvest = run_recipe.execute(control, recipe, [])
             calls = control.store.traffic.calls.run(harvest.run_id)
     starts = [c.started_at for c in calls if c.started_at]

@@ -24,7 +24,7 @@ from flowctl.model.addresses import DEAD, QueueName
 from flowctl.model.calls.messages import Message
 from flowctl.model.local_run import LocalRunRequest
 from flowctl.services.control import Control
-from flowctl.services.local import run_recipe
+from flowctl.services.local import private_instances
 from flowctl.services.waits import waits
 from tests.simulation import course, functions, refusals
 from tests.simulation.course import Outcome
@@ -105,8 +105,8 @@ def run_on(runtime: LocalRuntime | SteppedRuntime, flow: Flow) -> Outcome:
 def private_home() -> Iterator[tuple[Settings, Layout]]:
     """Create a temporary home with an empty database."""
     with tempfile.TemporaryDirectory(dir=_MEMORY if _MEMORY.is_dir() else None) as folder:
-        settings = run_recipe.private_settings(Path(folder), {})
-        run_recipe.create_state(settings)
+        settings = private_instances.private_settings(Path(folder), {})
+        private_instances.create_state(settings)
         yield settings, Layout(Path(folder), SIMULATED)
 
 

@@ -43,7 +43,7 @@ from flowctl.output.render.calls.call_tables import body_value, failure_text, om
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services.control import Control
 from flowctl.services.local import local as local_run
-from flowctl.services.local import run_recipe, trials
+from flowctl.services.local import private_instances, run_recipe, trials
 from flowctl.services.networks import embedded_recipes, recipe_reading
 
 app = command_app()
@@ -161,8 +161,8 @@ def _run(
 ) -> run_recipe.RunResults:
     with (
         noted_interrupts() as raise_lost_interrupt,
-        run_recipe.running_daemons(
-            control.settings, control, slots=slots or run_recipe.needed_slots(recipe.spec)
+        private_instances.running_daemons(
+            control.settings, control, slots=slots or private_instances.needed_slots(recipe.spec)
         ),
         Progressing(session.flags, control.clock) as progress,
         within(limit or None),  # innermost: the daemons are stopped however late it is
@@ -213,10 +213,10 @@ def _control(session: Session, *, here: bool, keep: bool) -> Iterator[Control]:
         with session.control() as control:
             yield control
         return
-    with run_recipe.private_home(keep=keep) as settings:
+    with private_instances.private_home(keep=keep) as settings:
         if keep:
             print_message(session.flags, f"home: {settings.paths.config.parent}")
-        with run_recipe.private_control(settings, "flowctl run") as control:
+        with private_instances.private_control(settings, "flowctl run") as control:
             yield control
 
 

@@ -215,9 +215,8 @@ def reuse_key(
             with suppress(StateDenied):  # the worker replaces them in any case
                 traffic.keys.forget_inputs(socket.network, to_reopen)
         run_statuses = {call.id: call.status for call in ended if call.id not in unrun_ids}
-        withheld_ids = stored_calls.find_delayed(control, socket.queue, ids).union(
-            run_statuses if delay else ()
-        )
+        delayed_ids = stored_calls.find_delayed(control, socket.queue, ids)
+        withheld_ids = delayed_ids.union(run_statuses if delay else ())
         # A failure in a cancelled run can no longer be retried.
         cancelled_ids: set[str] = {
             id_ for id_ in ids if id_ in cancelled_messages and id_ not in run_statuses
@@ -290,9 +289,8 @@ def _check_join_field(socket: Socket, payloads: Sequence[Payload]) -> None:
     """Refuse values that a join by a field could never match; complete arguments need no field."""
     path = socket.spec.join.field
     parameters = socket.task.arguments if socket.task else ()
-    if _are_arguments(payloads) and set(needs(parameters)) <= {
-        payload.argument for payload in payloads
-    }:
+    given_arguments = {payload.argument for payload in payloads}
+    if _are_arguments(payloads) and set(needs(parameters)) <= given_arguments:
         return
     for payload in payloads:
         names = [payload.argument] if payload.argument else needs(parameters) or [""]
@@ -343,9 +341,8 @@ def progress(control: Control, ids: Sequence[CallId]) -> tuple[Call | None, str]
     if records and all(call.status is CallStatus.JOINED for call in records):
         records = _receiving_calls(control, records[-1]) or records
     records = [successor_of(control, call) for call in records]
-    return next((call for call in records if is_outcome(call)), None), _state_sentence(
-        control, records
-    )
+    with_outcome = next((call for call in records if is_outcome(call)), None)
+    return with_outcome, _state_sentence(control, records)
 
 
 def successor_of(control: Control, call: Call) -> Call:
@@ -494,14 +491,16 @@ def page(control: Control, call_filter: CallFilter) -> tuple[list[Call], int]:
 def refuse_slow(call_filter: CallFilter) -> None:
     """Raise `InvalidInput` if sorting would require reading all calls."""
     key = call_filter.sort.removeprefix("-")
-    is_filtered = (
-        call_filter.run_id or call_filter.parent or call_filter.since or call_filter.status
+    is_filtered = any(
+        (
+            call_filter.run_id,
+            call_filter.parent,
+            call_filter.since,
+            call_filter.status,
+            call_filter.tags,
+        )
     )
-    if (
-        not key
-        or key in SORTED_AT_ONCE
-        or (key in SORTED_IF_FEW and (is_filtered or call_filter.tags))
-    ):
+    if not key or key in SORTED_AT_ONCE or (key in SORTED_IF_FEW and is_filtered):
         return
     with_filter = ", ".join(SORTED_IF_FEW)
     always = ", ".join(SORTED_AT_ONCE)

@@ -26,7 +26,7 @@ from flowctl.model.networks.flow import Track
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services import change_log
 from flowctl.services.calls import calls
-from flowctl.services.calls.confirmations import Recipients, Request, await_silent, is_over
+from flowctl.services.calls.confirmations import Recipients, Request, await_unconfirmed, is_over
 from flowctl.services.control import Control
 from flowctl.services.queues import queues, stored_calls
 from flowctl.services.records import call_changes
@@ -197,9 +197,9 @@ def await_workers(control: Control, requested: Sequence[Request]) -> tuple[str, 
     Returns the workers that did not confirm it.
     """
     until = SystemClock.monotonic() + CONFIRM_TIMEOUT
-    unconfirmed = await_silent(control, requested, until)
+    unconfirmed = await_unconfirmed(control, requested, until)
     if with_steps := cancel_late_waits(control, requested):
-        unconfirmed |= await_silent(control, with_steps, until)
+        unconfirmed |= await_unconfirmed(control, with_steps, until)
     return tuple(sorted(unconfirmed))
 
 

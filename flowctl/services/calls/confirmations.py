@@ -30,7 +30,7 @@ _LATE_AFTER = 0.5
 """Seconds for which all workers are awaited."""
 
 
-def await_silent(control: Control, requested: Sequence[Request], until: float) -> set[str]:
+def await_unconfirmed(control: Control, requested: Sequence[Request], until: float) -> set[str]:
     """Wait for the workers until a monotonic time; return those that may still start a call."""
     position = control.store.traffic.cancels.last_cancellation()
     late_at = min(SystemClock.monotonic() + _LATE_AFTER, until)

@@ -19,7 +19,7 @@ from flowctl.model.states import CallStatus
 from flowctl.portable.tasks.run_summaries import Parts
 from flowctl.services.calls import remedies, run_states, run_summaries
 from flowctl.services.calls.outcomes import MissingCall
-from flowctl.services.calls.stalled_calls import Places, StallWatch
+from flowctl.services.calls.stalled_calls import ProcessorKeys, StallWatch
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
@@ -148,7 +148,7 @@ def _outcome(state: RunState, lost: Sequence[Call]) -> str:
     return f"over: {plural(state.cancelled, 'call')} cancelled"
 
 
-def _consumers(control: Control, names: Sequence[QueueName]) -> Places:
+def _consumers(control: Control, names: Sequence[QueueName]) -> ProcessorKeys:
     """Return the processors of these queues, unless a user has moved their messages elsewhere."""
     present = {*names, *renamed_queues.present_names(control, names).values()}
     return [health.consumer_of(control, name) for name in queues.count_waiting(control, present)]

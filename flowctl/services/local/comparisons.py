@@ -51,7 +51,7 @@ from flowctl.recipe.changes import changed_functions
 from flowctl.recipe.changes.changed_functions import socket_of
 from flowctl.services import task_lookup
 from flowctl.services.control import Control
-from flowctl.services.local import local, recorded_samples, run_recipe
+from flowctl.services.local import local, private_instances, recorded_samples, run_recipe
 from flowctl.services.local.trials import TIME_LIMIT
 from flowctl.services.networks import embedded_recipes
 from flowctl.services.networks.recipe_reading import Recipe
@@ -258,8 +258,8 @@ class _Network:
         spec = _only(whole.spec, replace(processor, env_file=files))
         missing = processor.source.snapshot not in recipe.blobs
         blobs = stored_blobs(self._control, spec) if missing else recipe.blobs
-        settings = stack.enter_context(run_recipe.private_home(self._request.environ))
-        home = stack.enter_context(run_recipe.private_control(settings, "comparison"))
+        settings = stack.enter_context(private_instances.private_home(self._request.environ))
+        home = stack.enter_context(private_instances.private_control(settings, "comparison"))
         run_recipe.apply(home, Recipe(spec=spec, source="comparison", blobs=blobs))
         return home
 

@@ -26,7 +26,7 @@ from flowctl.services import waiting
 from flowctl.services.calls import calls
 from flowctl.services.cluster import health
 from flowctl.services.control import Control, open_control
-from flowctl.services.local import dev, run_recipe
+from flowctl.services.local import dev, private_instances, run_recipe
 from flowctl.services.local.fresh_recipes import RecipeReader
 from flowctl.services.networks import sockets
 from flowctl.services.queues import queues
@@ -70,17 +70,17 @@ def running(
         TimedOut: they were not ready in time.
     """
     with ExitStack() as stack:
-        settings = stack.enter_context(run_recipe.private_home())
+        settings = stack.enter_context(private_instances.private_home())
         file = _write_project(settings)
         reader = RecipeReader("shop:app", file.parent, os.environ | settings.environment())
         stack.enter_context(closing(reader)).prepare()
-        control = stack.enter_context(run_recipe.private_control(settings, "flowctl demo"))
+        control = stack.enter_context(private_instances.private_control(settings, "flowctl demo"))
         report("starting a scheduler and an agent")
         recipe = reader.read()
         assert recipe is not None, "nothing outdates it"
         run_recipe.apply(control, recipe)
         stack.enter_context(
-            run_recipe.running_daemons(
+            private_instances.running_daemons(
                 settings, control, slots=SLOTS, interrupt=True, environment=_QUICK_CHARTS
             )
         )

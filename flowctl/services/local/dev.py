@@ -28,7 +28,7 @@ from flowctl.services.calls import calls
 from flowctl.services.cluster import health
 from flowctl.services.control import Control, open_control
 from flowctl.services.daemons import local_daemons
-from flowctl.services.local import run_recipe
+from flowctl.services.local import private_instances, run_recipe
 from flowctl.services.local.dev_webhooks import WebhookServer
 from flowctl.services.local.fresh_recipes import RecipeReader, explain
 from flowctl.services.local.fresh_recipes import Refinement as Refinement
@@ -76,15 +76,17 @@ def running(
         Conflict: it runs already.
     """
     with ExitStack() as stack:
-        empty = stack.enter_context(run_recipe.private_home())  # for modules that open a `Flow`
+        empty = stack.enter_context(
+            private_instances.private_home()
+        )  # for modules that open a `Flow`
         reader = RecipeReader(location, folder, os.environ | empty.environment(), refinement)
         recipe = _read_when_valid(stack.enter_context(closing(reader)), location, folder, report)
         network = recipe.spec.name
         home = dev_instances.home_of(network)
-        settings = run_recipe.private_settings(home, os.environ)
+        settings = private_instances.private_settings(home, os.environ)
         settings.paths.make()
         stack.enter_context(dev_instances.running_alone(network, project_around(folder)))
-        run_recipe.mark_private(settings, f"dev {network}")
+        private_instances.mark_private(settings, f"dev {network}")
         control = stack.enter_context(open_control(settings, name="flowctl dev"))
         control.store.migrate()
         applied = recipes.find_applied(control, network)
@@ -92,11 +94,11 @@ def running(
             # Read again, so that each entry of Celery's beat keeps its socket of the last session.
             recipe = reader.read(applied=applied) or recipe
         watcher = Watcher(control.for_user("cli"), reader, recipe, folder / location, report)
-        slots = max(local_daemons.default_slots(), run_recipe.needed_slots(recipe.spec))
+        slots = max(local_daemons.default_slots(), private_instances.needed_slots(recipe.spec))
         report(Status(f"starting {location}"))
         watcher.apply(recipe)  # before the daemons start the code of the last session
         stack.enter_context(
-            run_recipe.running_daemons(settings, control, slots=slots, interrupt=True)
+            private_instances.running_daemons(settings, control, slots=slots, interrupt=True)
         )
         stack.enter_context(watcher.running())
         yield Instance(settings, network, _publish(home, network))

@@ -28,7 +28,7 @@ from flowctl.model.networks.snapshots import Blobs
 from flowctl.model.summaries import CallRecords
 from flowctl.services.calls import calls, queued, repeating, reported_failures
 from flowctl.services.control import Control
-from flowctl.services.local import local, run_recipe, started_runs
+from flowctl.services.local import local, private_instances, started_runs
 from flowctl.services.local.local import Capture
 from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.networks.typed_inputs import with_arguments
@@ -75,8 +75,8 @@ def run(
     recipe = Recipe(spec=replace(spec, processors=recorded), source="trial run", blobs=blobs or {})
     known: tuple[CallRecords, ...] = ()
     with (
-        run_recipe.private_home(environ) as settings,
-        run_recipe.private_control(settings, "trial run") as control,
+        private_instances.private_home(environ) as settings,
+        private_instances.private_control(settings, "trial run") as control,
     ):
 
         def follow() -> None:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from agentd.execution.cluster_variables import for_processor, of_agent, offered_to
 from flowctl.base.config.settings import load
 from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
-from flowctl.services.local.run_recipe import private_home
+from flowctl.services.local.private_instances import private_home
 
 SERVERS = {"state": "postgresql://me:hunter22@db/shop", "broker": "amqp://me:hunter22@mq/shop"}
 

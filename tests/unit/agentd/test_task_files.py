@@ -15,7 +15,7 @@ from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
 from flowctl.planning import written_copies as findings
 from flowctl.services.control import Control, open_control
 from flowctl.services.editing import copies
-from flowctl.services.local import run_recipe
+from flowctl.services.local import private_instances
 from flowctl.services.networks import renaming
 from tests.projects import write
 from tests.unit.agentd.test_environments import Later
@@ -122,8 +122,8 @@ def test_networks_that_shared_a_copy_in_an_earlier_release_keep_its_files(
 def test_private_instances_use_no_copy_of_the_cluster(control: Control, project: Path) -> None:
     folders = set()
     for _ in range(2):
-        with run_recipe.private_home(control.settings.environment()) as settings:
-            run_recipe.create_state(settings)
+        with private_instances.private_home(control.settings.environment()) as settings:
+            private_instances.create_state(settings)
             with open_control(settings, name="test") as private:
                 apply(private, project)
                 folders.add(checkout(private))

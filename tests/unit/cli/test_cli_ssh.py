@@ -19,7 +19,7 @@ from flowctl.errors import Misconfigured, Refused
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source, SourceKind
 from flowctl.model.networks.secret import EnvFile
 from flowctl.services.control import without_cluster
-from flowctl.services.local import run_recipe
+from flowctl.services.local import private_instances
 from flowctl.services.sources import env_files, project_code
 from tests.command import Command
 
@@ -78,7 +78,7 @@ def test_commands_for_the_host_itself_are_refused(tmp_path: Path, line: str) -> 
 
 def test_a_private_instance_ignores_the_address(tmp_path: Path) -> None:
     variables = {"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_SSH": ADDRESS}
-    assert run_recipe.private_settings(tmp_path / "private", variables).embedded
+    assert private_instances.private_settings(tmp_path / "private", variables).embedded
 
 
 def test_the_lists_name_existing_commands() -> None:

@@ -9,7 +9,7 @@ import pytest
 from flowctl.base import clock
 from flowctl.cli import app as shell
 from flowctl.errors import TimedOut
-from flowctl.services.local import local, run_recipe
+from flowctl.services.local import local, private_instances, run_recipe
 
 RECIPE = """
 version: 1
@@ -32,7 +32,9 @@ def test_a_hung_server_is_not_waited_for_longer(
         raise TimedOut("the end of this test")
 
     monkeypatch.setenv("FLOWCTL_HOME", str(tmp_path / "home"))
-    monkeypatch.setattr(run_recipe, "running_daemons", lambda *_args, **_named: nullcontext())
+    monkeypatch.setattr(
+        private_instances, "running_daemons", lambda *_args, **_named: nullcontext()
+    )
     monkeypatch.setattr(run_recipe, "execute", execute)
     monkeypatch.setattr(local, "execute", execute)
     recipe = tmp_path / "n.yaml"

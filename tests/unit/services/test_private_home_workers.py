@@ -6,7 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from flowctl.services.local.run_recipe import end_workers
+from flowctl.services.local.private_instances import end_workers
 
 
 def test_only_workers_of_this_home_are_killed(tmp_path: Path) -> None:

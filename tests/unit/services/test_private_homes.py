@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.services.local.run_recipe import private_home
+from flowctl.services.local.private_instances import private_home
 
 KILLED = """
 import os
-from flowctl.services.local.run_recipe import private_home
+from flowctl.services.local.private_instances import private_home
 with private_home(), private_home(keep=True) as kept:
     kept.paths.make()
     os.kill(os.getpid(), 9)

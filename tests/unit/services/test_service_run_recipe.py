@@ -9,7 +9,7 @@ from flowctl.errors import InvalidInput
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.load.parse import parse
 from flowctl.services.calls.calls import json_payload, text_payload
-from flowctl.services.local import run_recipe
+from flowctl.services.local import private_instances, run_recipe
 
 FLOW = """\
 version: 1
@@ -99,7 +99,7 @@ def test_a_private_home_shares_only_the_cache(tmp_path: Path) -> None:
         "HOME": "/root",
     }
     (tmp_path / "config.toml").write_text('adaptors = ["socket:ops/tickets.open"]')
-    with run_recipe.private_home(environ) as settings:
+    with private_instances.private_home(environ) as settings:
         home = settings.paths.config.parent
         assert settings.embedded
         assert not settings.readonly
@@ -117,7 +117,7 @@ def test_a_private_home_knows_no_context(tmp_path: Path, monkeypatch: pytest.Mon
     (tmp_path / "flowctl.toml").write_text('context = "prod"\n')
     monkeypatch.chdir(tmp_path)
     for more in ({}, {"FLOWCTL_CONTEXT": "prod"}):
-        with run_recipe.private_home({"FLOWCTL_HOME": str(tmp_path), **more}) as settings:
+        with private_instances.private_home({"FLOWCTL_HOME": str(tmp_path), **more}) as settings:
             assert not settings.paths.data.is_relative_to(tmp_path)
             assert settings.context == "default"
 
@@ -133,8 +133,8 @@ def test_payloads_are_checked_json() -> None:
 
 def test_a_run_offers_room_for_every_processor() -> None:
     big = flow(FLOW.replace("sockets: {first", "cpus: 300, sockets: {first"))
-    assert run_recipe.needed_slots(big) == 302
-    assert run_recipe.needed_slots(flow()) >= 3
+    assert private_instances.needed_slots(big) == 302
+    assert private_instances.needed_slots(flow()) >= 3
 
 
 def test_canvas_steps_affect_sources_and_sinks() -> None:

@@ -17,7 +17,7 @@ from flowctl.model.states import CallStatus
 from flowctl.output.render.calls.trials import call_tree
 from flowctl.recipe.load.parse import parse
 from flowctl.services.calls import calls
-from flowctl.services.local import run_recipe, trials
+from flowctl.services.local import private_instances, trials
 from flowctl.services.networks import sockets
 from flowctl.services.queues import queues
 from tests import screen
@@ -237,7 +237,7 @@ def test_waiting_messages_are_offered_as_inputs_and_stay(home: Home) -> None:
 def test_a_private_home_ignores_credentials_of_a_service(tmp_path: Path) -> None:
     (tmp_path / "flowctl.state").write_text("postgresql://u@h/live")
     environ = {"FLOWCTL_HOME": str(tmp_path), "CREDENTIALS_DIRECTORY": str(tmp_path)}
-    with run_recipe.private_home(environ) as settings:
+    with private_instances.private_home(environ) as settings:
         assert settings.state.startswith("sqlite:")
 
 
