@@ -137,10 +137,11 @@ def remove_agent(control: Control, name: str, *, force: bool = False) -> None:
     record = agent(control, name)
     if record.status not in GONE and not force:
         raise Refused(f"agent {name} is {record.status}", remedy=f"flowctl agent stop {name}")
-    claims = control.store.fleet.deployments(agent=name)  # of all networks
-    if claims and not force:
+    deployments = control.store.fleet.deployments(agent=name)  # of all networks
+    if deployments and not force:
         raise Refused(
-            f"agent {name} still has {len(claims)} deployments", remedy="wait until they are moved"
+            f"agent {name} still has {len(deployments)} deployments",
+            remedy="wait until they are moved",
         )
 
     def remove() -> None:

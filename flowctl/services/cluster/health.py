@@ -1,8 +1,8 @@
 """Compares processors and networks with their desired state, and waits until they reach it.
 
-A wait ends early if an *obstacle* lasts, such as a missing scheduler or a lack of slots; see
-`ConditionState.grace`. The *live* status of a processor is derived from its deployments and
-workers, because the stored one may be older than the last change.
+A wait ends early if an obstacle lasts, such as a missing scheduler or a lack of slots; see
+`ConditionState.grace`. The stored status of a processor may be older than the last change, so the
+status is derived here from the deployments and workers of the processor.
 """
 
 from __future__ import annotations
@@ -255,7 +255,7 @@ def _find_blocked(
     is_short = any(blocked.lacks_room(processor) for processor, _ in missing)
     is_full = is_short and not blocked.is_freeing_room(control.store.fleet.deployments(), agents)
     for processor, state in missing:
-        place = processor.network, processor.name
+        processor_key = processor.network, processor.name
         why = f"flowctl why {processor.name}"
         if not has_scheduler and (
             blocked.needs_scheduler(processor) or _must_move(control, processor, agents)
@@ -265,11 +265,11 @@ def _find_blocked(
             return _blocked_state(
                 findings.missing_agent(agents) or findings.about(processor, "", why), state
             )
-        deployments = control.store.fleet.deployments(*place)
+        deployments = control.store.fleet.deployments(*processor_key)
         now = control.clock.now()
         if absent := blocked.absent_agent(deployments, agents, now, has_scheduler=has_scheduler):
             return _blocked_state(absent, state)
-        for worker in control.store.fleet.workers(*place):
+        for worker in control.store.fleet.workers(*processor_key):
             if worker.status is WorkerStatus.UNREACHABLE:
                 text = f"its worker cannot work: {first_line(worker.reason)}"
                 return _blocked_state(findings.about(processor, text, why), state, _RECONNECT)
@@ -399,9 +399,9 @@ def unserved_queue(control: Control, queue: QueueName) -> str:
 
 def live(control: Control, processor: Processor) -> Processor:
     """Return a processor with its current status."""
-    place = (processor.network, processor.name)
-    deployments = control.store.fleet.deployments(*place)
-    return _with_derived_status(processor, deployments, control.store.fleet.workers(*place))
+    processor_key = (processor.network, processor.name)
+    deployments = control.store.fleet.deployments(*processor_key)
+    return _with_derived_status(processor, deployments, control.store.fleet.workers(*processor_key))
 
 
 def _with_derived_status(
@@ -425,13 +425,13 @@ def _with_derived_status(
 
 def _is_served_by_old(control: Control, processor: Processor, since: Before) -> bool:
     """Return whether a worker still runs the version from before the change."""
-    place = (processor.network, processor.name)
+    processor_key = (processor.network, processor.name)
     version = _version(processor)
-    if since.versions.get(place, version) == version:
+    if since.versions.get(processor_key, version) == version:
         return False
     serving = {
         deployment.name
-        for deployment in control.store.fleet.deployments(*place)
+        for deployment in control.store.fleet.deployments(*processor_key)
         if deployment.requested_status is not Desired.REMOVED
         and deployment.status is not DeploymentStatus.LOST
     }
@@ -440,7 +440,7 @@ def _is_served_by_old(control: Control, processor: Processor, since: Before) -> 
         if worker.generation >= 0
         # Its agent does not know its version, and replaces the process.
         else (worker.name, worker.pid) in since.workers
-        for worker in control.store.fleet.workers(*place)
+        for worker in control.store.fleet.workers(*processor_key)
         if worker.deployment in serving
     )
 

@@ -1,8 +1,8 @@
 """Find, start, stop, pause, restart and scale processors.
 
 `processor.network` is the network that a processor is in. If `processor.spec.network` is set too,
-the processor stands for that other network, and *copies* of that network's processors do its work
-(`model/networks/embedding.py`). Only a copy has a `spec.original`.
+the processor stands for that other network, whose copied processors do the work
+(`model/networks/embedding.py`). Only a copied processor has a `spec.original`.
 """
 
 from __future__ import annotations

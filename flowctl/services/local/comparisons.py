@@ -3,8 +3,8 @@
 The cluster is only read. Each version of a processor gets a private home, as a trial run does.
 
 The new code, and the applied code if it can, run on a sample of each socket's calls in a separate
-process, which appends a *finding* for each call to a file. If the applied code does not run, the
-recorded results stand for it, and `against_records` has the reason.
+process, which appends a `CallFinding` for each call to a file. If the applied code does not run,
+the recorded results stand for it, and `against_records` has the reason.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Rollouts for users: the defaults of recipes; finding, deciding and awaiting a rollout.
 
-`canaries.py` defines rollout, canary, promote and withdraw. A rollout is *undecided* if its time
-limit has passed without a verdict.
+A wait raises `Undecided` if the time limit of the rollout passes without a verdict.
 """
 
 from __future__ import annotations
@@ -136,8 +135,8 @@ def find(control: Control, name: str = "") -> Rollout:
         NotFound: there is none.
         InvalidInput: several are active, and no name is given.
     """
-    place, at, version = name.removeprefix("rollout/").partition("@")
-    network, processor = split_address(Address(place))
+    address, at, version = name.removeprefix("rollout/").partition("@")
+    network, processor = split_address(Address(address))
     matching = [
         rollout
         for rollout in list_rollouts(control, network, processor)

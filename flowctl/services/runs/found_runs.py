@@ -1,8 +1,8 @@
 """The runs that match a selector, and where each of them is now.
 
-A *selector* has tags such as `order=4711`, or a key. A *place* is a socket at which the run has
-unfinished or failed work, with a status; a run without any gets the place `DONE`. The state of
-the run decides whether it is open; the records of its unfinished calls add the details.
+A run has a `RunLocation` for each call that is unfinished or has failed. A run without such a call
+has one location with the status `DONE`. The state of the run decides whether the run is open; the
+records of its unfinished calls add the details.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ ROWS = 20
 _UNTRACKED = "its processor does not record all calls (`track`)"
 _BROKER_TIMEOUT = 2.0
 _MOST_SENT = 1000
-"""Calls of a run without a record that get a place."""
+"""Calls of a run without a record that get a location."""
 _SHORT_QUEUE = 200
 """Dead letters up to which a queue is searched for a call; RabbitMQ has to deliver them all."""
 _HELD = {HoldReason.APPROVAL: RunStatus.APPROVAL, HoldReason.RETRY: RunStatus.RETRYING}
@@ -65,15 +65,17 @@ def find(control: Control, selector: Selector, limit: int = ROWS) -> list[FoundR
 
 
 def describe(control: Control, match: Match) -> FoundRun:
-    """Return a run with its tags and the places of its calls that have not finished."""
+    """Return a run with its tags and the locations of its calls that have not finished."""
     runs: list[Run] = []
     with suppress(NotFound):
         runs = run_states.with_continuations(control, run_states.read(control, match.run_id))
-    places = [place for run in runs for place in _places(control, run)]
-    if not places:
-        places = _done(control, runs, match) if runs else _before_record(control, match)
-    # `RunStatus` is declared by precedence: the first place gives the run its status.
-    places.sort(key=lambda place: [*RunStatus].index(place.status))
+    locations = [location for run in runs for location in _unfinished_locations(control, run)]
+    if not locations:
+        locations = (
+            _done_locations(control, runs, match) if runs else _unrecorded_locations(control, match)
+        )
+    # `RunStatus` is declared by precedence: the first location gives the run its status.
+    locations.sort(key=lambda location: [*RunStatus].index(location.status))
     first = _first_call(control, match.run_id)
     totals = control.store.traffic.calls.run_totals([match.run_id])
     return FoundRun(
@@ -83,8 +85,8 @@ def describe(control: Control, match: Match) -> FoundRun:
         began_at=(first and first.sent_at)
         or (match.at if match.at <= control.clock.now() else None),
         calls=totals[0].calls if totals else 0,
-        status=places[0].status,
-        places=tuple(places),
+        status=locations[0].status,
+        places=tuple(locations),
         tags=tuple(tags.of_run(control, match.run_id)),
         key=match.key,
     )
@@ -97,54 +99,56 @@ def _first_call(control: Control, run_id: RunId) -> Call | None:
     return next((call for call in candidates if call.run_id == run_id and not call.parent), None)
 
 
-def _done(control: Control, runs: Sequence[Run], match: Match) -> list[RunLocation]:
-    """Return the place of the last call of runs whose calls have all finished."""
+def _done_locations(control: Control, runs: Sequence[Run], match: Match) -> list[RunLocation]:
+    """Return the location of the last call of runs whose calls have all finished."""
     records = control.store.traffic.calls
     ends = [call for run in runs if (call := records.last_call(run.state.id))]
     if not ends:  # its records were deleted meanwhile
         return [RunLocation(RunStatus.DONE, match.network, match.socket, "", "")]
     last = max(ends, key=lambda call: call.finished_at or match.at)
     detail = "a later call ran instead" if last.status is CallStatus.SUPERSEDED else ""
-    return _with_present_names(control, [_place(RunStatus.DONE, last, detail)], [last])
+    return _with_present_names(control, [_location_of(RunStatus.DONE, last, detail)], [last])
 
 
-def _before_record(control: Control, match: Match) -> list[RunLocation]:
-    """Return the places of a run whose first message no worker has recorded."""
+def _unrecorded_locations(control: Control, match: Match) -> list[RunLocation]:
+    """Return the locations of a run whose first message no worker has recorded."""
     held = [*map(waits.call_of_held, waits.held_calls(control, HeldQuery(run_id=match.run_id)))]
-    return [*_open_places(control, held)] or [place_without_record(control, match)]
+    return [*_open_locations(control, held)] or [location_without_record(control, match)]
 
 
 def _with_present_names(
-    control: Control, places: Sequence[RunLocation], run_calls: Sequence[Call]
+    control: Control, locations: Sequence[RunLocation], run_calls: Sequence[Call]
 ) -> list[RunLocation]:
-    """Return places under the names that the sockets of their calls have now."""
-    present = {
+    """Return locations under the names that the sockets of their calls have now."""
+    present_sockets = {
         str(id_): names for id_, names in renamed_queues.present_sockets(control, run_calls).items()
     }
     return [
-        structs.replace(place, network=names[0], socket=names[1])
-        if (names := present.get(place.call))
-        else place
-        for place in places
+        structs.replace(location, network=names[0], socket=names[1])
+        if (names := present_sockets.get(location.call))
+        else location
+        for location in locations
     ]
 
 
-def _place(status: RunStatus, call: Call, detail: str = "") -> RunLocation:
+def _location_of(status: RunStatus, call: Call, detail: str = "") -> RunLocation:
     return RunLocation(status, call.network, call.socket, call.id, detail)
 
 
-def _places(control: Control, run: Run) -> list[RunLocation]:
-    """Return the places of the calls of a run that have not finished successfully."""
+def _unfinished_locations(control: Control, run: Run) -> list[RunLocation]:
+    """Return the locations of the calls of a run that have not finished successfully."""
     sent, dropped = _sent_calls(control, run.state.id)
     recorded = [
-        call for call in run.unfinished if call.status in OF_OPEN_RECORD and not _is_canvas(call)
+        call for call in run.unfinished if call.status in OF_OPEN_RECORD and not _awaits_steps(call)
     ]
-    places = [*_open_places(control, [*recorded, *sent])]
-    if not (places or run.state.has_ended):
-        places = [_waiting_place(control, run)]
-    places += _lost_places(control, run.unfinished)
-    places += [_place(RunStatus.CANCELLED, call, "a user cancelled the run") for call in dropped]
-    return _with_present_names(control, places, run.unfinished)
+    locations = [*_open_locations(control, [*recorded, *sent])]
+    if not (locations or run.state.has_ended):
+        locations = [_waiting_location(control, run)]
+    locations += _failed_locations(control, run.unfinished)
+    locations += [
+        _location_of(RunStatus.CANCELLED, call, "a user cancelled the run") for call in dropped
+    ]
+    return _with_present_names(control, locations, run.unfinished)
 
 
 def _sent_calls(control: Control, run_id: RunId) -> tuple[list[Call], list[Call]]:
@@ -159,7 +163,7 @@ def _sent_calls(control: Control, run_id: RunId) -> tuple[list[Call], list[Call]
         for sent in unrecorded
     ]
     cancelled = traffic.cancels.find_cancelled(candidates, confirmed=True)
-    live: list[Call] = []
+    to_run: list[Call] = []
     dropped: list[Call] = []
     for sent in unrecorded:
         network, socket = target(sent.queue)
@@ -173,8 +177,10 @@ def _sent_calls(control: Control, run_id: RunId) -> tuple[list[Call], list[Call]
             agent="",
             outputs=0,
         )
-        (dropped if sent.id in cancelled and not cancelled[sent.id].is_alone else live).append(call)
-    return live, dropped
+        (dropped if sent.id in cancelled and not cancelled[sent.id].is_alone else to_run).append(
+            call
+        )
+    return to_run, dropped
 
 
 def target_of(control: Control, queue: QueueName) -> tuple[str, SocketName]:
@@ -186,44 +192,52 @@ def target_of(control: Control, queue: QueueName) -> tuple[str, SocketName]:
     return split_queue(queue)
 
 
-def _waiting_place(control: Control, run: Run) -> RunLocation:
-    """Return a place for an open run whose calls have moved on, or wait for other calls."""
+def _waiting_location(control: Control, run: Run) -> RunLocation:
+    """Return a location for an open run whose calls have moved on, or wait for other calls."""
     state = run.state
-    for calls_at_place in state.waits:
-        if calls_at_place.status is state.status and calls_at_place.queue:
-            network, socket = target_of(control, calls_at_place.queue)
-            return RunLocation(state.status, network, socket, calls_at_place.call, "")
+    for open_calls in state.waits:
+        if open_calls.status is state.status and open_calls.queue:
+            network, socket = target_of(control, open_calls.queue)
+            return RunLocation(state.status, network, socket, open_calls.call, "")
     for call in reversed(run.unfinished):
-        if _is_canvas(call) or call.id in state.awaited:
-            return _place(state.status, call, state.reason)
+        if _awaits_steps(call) or call.id in state.awaited:
+            return _location_of(state.status, call, state.reason)
     return RunLocation(state.status, "", SocketName(""), "", state.reason)
 
 
-def _lost_places(control: Control, unfinished: Sequence[Call]) -> Iterator[RunLocation]:
-    """Yield the places of the calls that have failed or were cancelled, and have no retry."""
+def _failed_locations(control: Control, unfinished: Sequence[Call]) -> Iterator[RunLocation]:
+    """Yield the locations of the calls that have failed or were cancelled, and have no retry."""
     statuses = (CallStatus.FAILED, CallStatus.CANCELLED)
-    lost = [call for call in unfinished if call.status in statuses and not _is_skipped(call)]
+    failed_or_cancelled = [
+        call for call in unfinished if call.status in statuses and not _is_skipped(call)
+    ]
     retried: Collection[CallId] = ()
     with suppress(StateDenied):  # an account that may only call
-        retried = control.store.traffic.retries.find_retries(lost) if lost else ()
-    ended = [call for call in lost if call.id not in retried and not call.is_caught]
+        retried = (
+            control.store.traffic.retries.find_retries(failed_or_cancelled)
+            if failed_or_cancelled
+            else ()
+        )
+    ended = [call for call in failed_or_cancelled if call.id not in retried and not call.is_caught]
     failed = own_failures(ended)
     dead = _dead_letters(control, failed) if failed else set()
     for call in failed:
-        yield _place(RunStatus.DEAD if call.id in dead else RunStatus.FAILED, call, _reason(call))
+        yield _location_of(
+            RunStatus.DEAD if call.id in dead else RunStatus.FAILED, call, _reason(call)
+        )
     for call in ended:
         if call.failure and call.is_omitted:
-            yield _place(RunStatus.PARTIAL, call, call.failure.message)
+            yield _location_of(RunStatus.PARTIAL, call, call.failure.message)
         # A canvas closes the patterns around such a call without a failure.
         elif call.status is CallStatus.CANCELLED and (call.failure or has_socket(call.socket)):
-            yield _place(RunStatus.CANCELLED, call, _reason(call))
+            yield _location_of(RunStatus.CANCELLED, call, _reason(call))
 
 
 def _is_skipped(call: Call) -> bool:
     return call.failure is not None and call.failure.reason == SKIPPED.type
 
 
-def _is_canvas(call: Call) -> bool:
+def _awaits_steps(call: Call) -> bool:
     return call.status is CallStatus.WAITING and call.started_at is not None
 
 
@@ -233,7 +247,7 @@ def _reason(call: Call) -> str:
     return f"{call.failure.type}: {call.failure.message}".removeprefix("cancelled: ")
 
 
-def _open_places(control: Control, waiting: Sequence[Call]) -> Iterator[RunLocation]:
+def _open_locations(control: Control, waiting: Sequence[Call]) -> Iterator[RunLocation]:
     if not waiting:
         return
     sentences = waits.explain(control, waiting)
@@ -244,7 +258,7 @@ def _open_places(control: Control, waiting: Sequence[Call]) -> Iterator[RunLocat
     }
     decided = waits.decided_calls(control, waiting)
     obstacle = cache(partial(obstacle_of, control))
-    present = renamed_queues.present_sockets(control, waiting)
+    present_sockets = renamed_queues.present_sockets(control, waiting)
     for call in waiting:
         status = held.get(call.id, OF_OPEN_RECORD[call.status])
         detail = sentences.get(call.id, "")
@@ -255,11 +269,11 @@ def _open_places(control: Control, waiting: Sequence[Call]) -> Iterator[RunLocat
         elif status is RunStatus.QUEUED and detail.startswith(waits.DELAYED):
             status = RunStatus.DELAYED
         elif status is RunStatus.QUEUED:
-            detail = obstacle(*present[call.id])
+            detail = obstacle(*present_sockets[call.id])
         elif call.id in decided:
             status = RunStatus.QUEUED
             detail = waits.DECIDED
-        yield _place(status, call, detail)
+        yield _location_of(status, call, detail)
 
 
 def _dead_letters(control: Control, failed: Sequence[Call]) -> set[str]:
@@ -267,9 +281,9 @@ def _dead_letters(control: Control, failed: Sequence[Call]) -> set[str]:
 
     For long queues, these are all calls that sent nothing over an error plug.
     """
-    present = renamed_queues.present_sockets(control, failed)
+    present_sockets = renamed_queues.present_sockets(control, failed)
     dead_ids = set[str]()
-    queues = {call.id: dead_queue(queue_of(*present[call.id])) for call in failed}
+    queues = {call.id: dead_queue(queue_of(*present_sockets[call.id])) for call in failed}
     with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
         for queue, depth in backlog.due_depths(control, set(queues.values())).items():
             of_queue = [call for call in failed if queues[call.id] == queue and depth.ready]
@@ -298,15 +312,15 @@ def obstacle_of(control: Control, network: str, socket: str) -> str:
         missing = "socket"
         control.store.flows.socket(socket, network)
         return reason
-    return _removal(control, network, missing)
+    return _removal_reason(control, network, missing)
 
 
-def _removal(control: Control, network: str, kind: str) -> str:
+def _removal_reason(control: Control, network: str, kind: str) -> str:
     return f"its {object_names.words(control, network).of(kind)} was removed"
 
 
-def place_without_record(control: Control, match: Match) -> RunLocation:
-    """Return the place of a run whose first message no worker has recorded.
+def location_without_record(control: Control, match: Match) -> RunLocation:
+    """Return the location of a run whose first message no worker has recorded.
 
     Queues are counted, not read.
     """
@@ -345,7 +359,7 @@ def _why_unknown(control: Control, match: Match, queue: QueueName) -> str:
         if not calls.is_recorded(control, control.store.flows.socket(name, network)):
             return _UNTRACKED
     except NotFound:
-        return _removal(control, network, "socket")
+        return _removal_reason(control, network, "socket")
     if (control.clock.now() - match.at).total_seconds() > queued.RECORDED_WITHIN:
         with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
             depth = backlog.due_depths(control, [queue]).get(queue)

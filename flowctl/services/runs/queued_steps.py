@@ -57,15 +57,15 @@ class TaskDefinitions:
         short = task_names.short_names(control)
         specs = {(each.network, each.name): each.spec for each in flows.processors()}
         for socket in flows.sockets():
-            place = socket.network, socket.name
+            socket_key = socket.network, socket.name
             spec = specs.get((socket.network, socket.processor))
-            self.names[place] = short.get(address_of(*place), socket.name)
+            self.names[socket_key] = short.get(address_of(*socket_key), socket.name)
             if spec and spec.type is ProcessorType.APPROVAL:
-                self.holds[place] = RunStatus.APPROVAL
+                self.holds[socket_key] = RunStatus.APPROVAL
             elif socket.spec.has_partitions or socket.spec.rate or (spec and spec.rate):
-                self.holds[place] = RunStatus.HELD
+                self.holds[socket_key] = RunStatus.HELD
             if not socket.spec.hide_input:
-                self.shows_input.add(place)
+                self.shows_input.add(socket_key)
         for plug in flows.plugs():
             self._targets[plug.queue] = plug.network, SocketName(plug.spec.target)
 
@@ -165,8 +165,8 @@ class QueuedSteps:
             for path, step in steps[:limit]:
                 given = _arguments(step)
                 is_shown = given and any(text in given.body.decode().lower() for text in texts)
-                place = split_queue(canvas.queue_of(step))
-                if given and is_shown and self._is_readable(control, *place):
+                socket_key = split_queue(canvas.queue_of(step))
+                if given and is_shown and self._is_readable(control, *socket_key):
                     paths[step_id := node_id(canvas.id, path)] = path
                     matches[step_id] = given
         return matches
@@ -207,14 +207,14 @@ def _canvas_around(recorded: Mapping[str, Call], parent: str) -> str:
 
 
 def _unrecorded(
-    call: SentCall, state: RunState, place: Place, status: CallStatus, pointer: str
+    call: SentCall, state: RunState, socket_key: Place, status: CallStatus, pointer: str
 ) -> Call:
     return workerless_call(
         CallId(call.id),
         run_id=state.id,
         parent=call.parent,
-        network=place[0],
-        socket=place[1],
+        network=socket_key[0],
+        socket=socket_key[1],
         status=status,
         canvas=pointer,
     )

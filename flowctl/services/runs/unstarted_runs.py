@@ -53,12 +53,12 @@ def read(
 
 
 def _from_match(control: Control, match: Match) -> UnstartedRun:
-    place = found_runs.place_without_record(control, match)
-    queue = queue_of(place.network, place.socket)
+    location = found_runs.location_without_record(control, match)
+    queue = queue_of(location.network, location.socket)
     since = match.at if match.at <= control.clock.now() else None
-    if place.status is RunStatus.UNKNOWN:
+    if location.status is RunStatus.UNKNOWN:
         return UnstartedRun(queue, since, None)
-    if place.status is RunStatus.CANCELLED:
+    if location.status is RunStatus.CANCELLED:
         return UnstartedRun(queue, since, RunState(id=match.run_id, cancelled=1))
-    first = OpenCalls(status=place.status, queue=queue, count=1, call=CallId(match.run_id))
+    first = OpenCalls(status=location.status, queue=queue, count=1, call=CallId(match.run_id))
     return UnstartedRun(queue, since, RunState(id=match.run_id, waits=(first,)))

@@ -1,9 +1,7 @@
 """Who waits for what: held calls, values in joins and delayed messages, by socket or by call.
 
-A call is *held* if a worker has stored its message in the database, to wait for a limit, its turn,
-a debounce, a retry or a decision. A `Wait` sums up what waits at one socket for one reason. Its
-*groups* are its joins or its *partitions*; a partition is the calls with one value of the field by
-which a socket limits, takes turns or debounces.
+A `Wait` sums up what waits at one socket for one reason, such as a limit, a debounce, a retry or a
+decision. `Wait.groups` counts the joins or partitions in which these calls wait.
 """
 
 from __future__ import annotations
@@ -114,13 +112,15 @@ def of_sockets(
         plug.queue: queue_of(plug.network, SocketName(plug.spec.target))
         for plug in with_queue(plugs)
     }
-    places = known | {queue: known[name] for queue, name in targets.items() if name in known}
+    sockets_by_queue = known | {
+        queue: known[name] for queue, name in targets.items() if name in known
+    }
     latest = [name for name, socket in known.items() if socket.spec.join.mode is JoinMode.LATEST]
     by_reason: dict[tuple[QueueName, str], Wait] = {}
-    for place, reason, count, oldest, due in control.store.traffic.waits.totals(
-        known, places, latest
+    for waiting_queue, reason, count, oldest, due in control.store.traffic.waits.totals(
+        known, sockets_by_queue, latest
     ):
-        socket = places[place]
+        socket = sockets_by_queue[waiting_queue]
         if other := by_reason.get((socket.queue, reason)):
             count = count + other.count
             oldest = oldest or other.oldest_at
@@ -271,8 +271,8 @@ def _explain_values(control: Control, ids: Sequence[str]) -> dict[str, str]:
     store = control.store
     now = control.clock.now()
     sentences = {}
-    for call_id, place, key in store.traffic.waits.joins_of(ids):
-        network, name = split_queue(place)
+    for call_id, waiting_queue, key in store.traffic.waits.joins_of(ids):
+        network, name = split_queue(waiting_queue)
         socket = store.flows.socket(name, network)
         sentences[call_id] = "waits for the other values of its gather"  # unless it is in a join
         for row in joins.with_keys(control, socket, [key]):
