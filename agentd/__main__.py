@@ -101,7 +101,7 @@ def run(settings: Settings, options: argparse.Namespace) -> int:
     settings.paths.make()
     settings = replace(settings, secret_keys=lasting_keys(settings))
     enable_memory_limits()
-    lock = instance_lock.claim(agent_lock(agent_folder(settings.paths, name)), name)
+    lock = instance_lock.acquire(agent_lock(agent_folder(settings.paths, name)), name)
     try:
         return _assemble(settings, name, options).run()
     finally:

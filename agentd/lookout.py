@@ -1,9 +1,9 @@
 """Watches for the conditions under which each worker must poll the database itself.
 
-The agent does this once for all of its workers. While it is *calm*, they read the database only
-when the agent wakes them (`worker/agent_signs.py`). It is *alarmed* if the database cannot be read,
-or if *timers*, the stored delays and retries, are not fired by a scheduler: workers then fire those
-of their queues themselves. If the last check is only too old, it is neither.
+The agent does this once for all of its workers. While `is_calm`, the workers read the database only
+when the agent wakes them (`worker/agent_signs.py`). `is_alarmed` is true if the database cannot be
+read, or if no scheduler fires the timers: workers then fire the timers of their queues themselves.
+If the last check is only too old, both are false.
 """
 
 from __future__ import annotations

@@ -3,9 +3,6 @@
 Updates are queued by kind and object, the newest replaces older ones; a failed write is repeated
 until it succeeds. Consecutive heartbeats of workers are written together. Assignments are read when
 the revision changes, which the database announces, and periodically.
-
-An *assignment* is a deployment of this agent with all that its worker needs. The *revision* is the
-database's count of changes.
 """
 
 from __future__ import annotations

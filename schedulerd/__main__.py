@@ -37,9 +37,9 @@ SIGNALS = {
 EXAMPLES = "  schedulerd --name scheduler-2"
 
 
-def main(words: Sequence[str] | None = None) -> int:
+def main(arguments: Sequence[str] | None = None) -> int:
     """Run a scheduler until SIGTERM or SIGINT; return the exit code."""
-    options = command_line().parse_args(words)
+    options = command_line().parse_args(arguments)
     hide()
     stop_deferring()
     try:

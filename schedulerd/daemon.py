@@ -4,9 +4,9 @@ The main thread runs the planner. Separate threads renew the lease, fire schedul
 publish the outbox, run slow tasks and delete old records, so that a slow broker never costs the
 lease and a slow database never blocks a stop.
 
-Only the holder of the lease leads. A *term* is its time as the leader, and the database refuses the
-writes of an earlier term with `Conflict`; this process then steps down. `_act` runs each task of a
-leader, and its last error appears in the status line until it succeeds again.
+The database refuses the writes of an earlier term with `Conflict`; this process then steps down.
+`_act` runs each task of a leader, and the last error of a task appears in the status line until the
+task succeeds again.
 """
 
 from __future__ import annotations
@@ -235,8 +235,8 @@ class Daemon:
         ended = clock.monotonic()
         pause = BUSY_INTERVAL if look.restless else self._policy.look
         # Reading a large fleet takes long: at most a fifth of the time is spent on it.
-        rest = 0.0 if look.placed else 4 * (ended - began)
-        self._next_run = ended + max(pause, rest)
+        pause_for_reading = 0.0 if look.placed else 4 * (ended - began)
+        self._next_run = ended + max(pause, pause_for_reading)
 
     def _current_tasks(self) -> LeaderTasks | None:
         """Return the tasks of the present term, or None while another scheduler leads."""

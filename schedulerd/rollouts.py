@@ -3,9 +3,9 @@
 The evidence and its position in the events are one value in the row of the rollout. Nothing is kept
 between looks, so the next leader continues without missing a call or counting one twice.
 
-The *canary* is the new version of some processors, which gets a share of the runs from `serving_at`
-on; `previous` has the versions of the other side. The *evidence* is what was counted of the calls
-of both, and `flowctl/planning/verdict.py` decides from it.
+The canary gets a share of the runs from `serving_at` on; `previous` has the versions of the stable
+side. The evidence is what was counted of the calls of both sides, and `flowctl/planning/verdict.py`
+decides from it.
 """
 
 from __future__ import annotations

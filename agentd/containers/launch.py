@@ -4,8 +4,8 @@ The first process of a container (`agentd/runtime/container.py`) receives the ex
 connections. So a call takes the same way as without a container. When the worker ends, the kernel
 closes the connection to the first process, which then ends the container.
 
-The *order* is the JSON with the command and the variables of the executor, which the first process
-receives together with those ends.
+With these ends, the first process receives a start request: JSON with the command and the variables
+of the executor.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ class ContainedExecutor:
         """The executor's process; 0 until it has started, or if it runs on another machine."""
         self._container = container
         self._on_start = on_start
-        self._order = {
+        self._start_request = {
             "python": python,
             "arguments": ["-s", "-c", START, f"{MOUNT}/runtime/{PROGRAM.name}"],
             "environment": {**env, TOKEN_VARIABLE: family + secrets.token_hex(16)},
@@ -163,10 +163,10 @@ class ContainedExecutor:
         """Send the first process what it needs to start the executor, and wait until it has."""
         credentials = connection.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12)
         first = int(struct.unpack("3i", credentials)[0])
-        order = msgspec.json.encode(self._order)
+        request = msgspec.json.encode(self._start_request)
         files = [self._theirs.fileno(), *self._files]
-        socket.send_fds(connection, [struct.pack("I", len(order))], files)
-        connection.sendall(order)
+        socket.send_fds(connection, [struct.pack("I", len(request))], files)
+        connection.sendall(request)
         if not connection.recv(1):
             raise StartFailed("it ended before it had started the executor")
         with self._lock:

@@ -1,7 +1,6 @@
 """What an executor needs to run in a container: its command, its mounted folders, and its setup.
 
-`identity` is the worker's assignment file, which names the image and the built folders. For
-*permits*, see `Permits` in `worker/executors/process.py`.
+`identity` is the worker's assignment file, which names the image and the built folders.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Containers that wait for the order to start an executor.
+"""Containers that wait for the request to start an executor.
 
 The first process of a container (`agentd/runtime/container.py`) connects to the worker over a Unix
 socket in a mounted folder. The engine needs most of the time that a new executor takes, so a worker
@@ -87,7 +87,7 @@ class WaitingContainer:
         """Return whether it has not failed or ended; it may be starting."""
         if not self._connection.done():
             return True
-        # The first process sends nothing before it has received its order.
+        # The first process sends nothing before it has received the request.
         return not self._connection.exception() and not ready(0.0, self.connection().fileno())
 
     def _start(self) -> None:

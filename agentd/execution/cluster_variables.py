@@ -3,8 +3,8 @@
 They contain no password. They are not stored, because a recovered network belongs to another
 cluster.
 
-An *application in place* is one of Celery or Django that runs in the user's folder instead of an
-uploaded copy. A *private instance* is a separate flowctl for one command, such as `flowctl dev`.
+"In place" means that a Celery or Django application runs in the user's folder instead of an
+uploaded copy.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """What an agent sends to its preloaded process and to spare workers.
 
-The *preloaded process* has imported the modules of workers, and forks them (`worker/preloaded.py`).
-A *spare worker* is forked before it has a deployment, so that an idle deployment starts quickly.
-Its *spare executor* is started before its processor is known.
+The preloaded process (`worker/preloaded.py`) forks a spare worker before the worker has a
+deployment, so that an idle deployment starts quickly.
 """
 
 from __future__ import annotations

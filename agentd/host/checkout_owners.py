@@ -3,9 +3,8 @@
 The first network that uses some code owns the checkout with the usual name. A link records that, in
 the data of the cluster. Private instances share the cache, so their checkouts have other names.
 
-A *checkout* is a folder in the cache with the files of a commit or an upload. Its *usual name*
-follows from the code alone; other networks get a *variant* of that name. The link
-`checkout-owners/USUAL` points to the ID of the owner, and is never followed.
+The usual name of a checkout follows from the code alone; other networks get a variant of that name.
+The link `checkout-owners/USUAL` points to the ID of the owner, and is never followed.
 """
 
 from __future__ import annotations

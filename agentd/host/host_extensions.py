@@ -1,6 +1,6 @@
 """This host's facts and health checks from installed packages, each with a thread and a process.
 
-An extension for *facts* returns a dict, whose entries become labels of the agent. A *check* returns
+An extension for facts returns a dict, whose entries become labels of the agent. A check returns
 why the host is unhealthy, or an empty text; that becomes its `reason`. A `fault` is an error of the
 extension itself, and changes neither. `is_pending` is true until a check's first result or fault.
 """

@@ -63,14 +63,14 @@ class ContainedCode:
         self._manager.maintain(0.0)
         self._wait_until_loaded()
 
-    def run(self, item: ActiveCall, limit: float) -> CallEnd:
+    def run(self, call: ActiveCall, limit: float) -> CallEnd:
         """Run a call for up to `limit` seconds (0: any time), and return its outcome.
 
         Raises:
             Refused: the code cannot be loaded again.
         """
         self._wait_until_loaded()
-        is_taken = self._manager.take(item)
+        is_taken = self._manager.take(call)
         assert is_taken  # it serves, and has no other call
         self._manager.flush()
         while not self._outcomes:

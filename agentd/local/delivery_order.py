@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from random import Random
 
 from agentd.local.memory_broker import Queued
-from agentd.worker.commit.batches import Commit
+from agentd.worker.commit.commits import Commit
 from flowctl.model.addresses import QueueName
 
 
@@ -65,7 +65,7 @@ class DrawnOrder(DeliveryOrder):
         chosen: list[Commit] = []
         running: set[str] = set()
         for commit in ended:
-            processor = commit.item.route.processor
+            processor = commit.call.route.processor
             is_serial = processor.spec.concurrency == 1 and not processor.spec.scale
             if self._random.random() < 0.5 and not (is_serial and processor.id in running):
                 chosen.append(commit)

@@ -4,8 +4,8 @@ The modules of the test outlive each flow, and so do their clients with connecti
 tasks. These are bound to a loop, so all processors of all flows use the same one until the process
 ends.
 
-A *task* here is one of asyncio. When a flow ends, the tasks that its calls and hooks started are
-cancelled, unless a module that outlives the flow refers to them.
+When a flow ends, the asyncio tasks that its calls and hooks started are cancelled, unless a module
+that outlives the flow refers to them.
 """
 
 from __future__ import annotations

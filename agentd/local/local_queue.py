@@ -21,7 +21,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.joins import complete
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.commit.approvals import store_approvals
-from agentd.worker.commit.batches import Commit, commit_of, delay_commits, unrun_commits
+from agentd.worker.commit.commits import Commit, commit_of, delay_commits, unrun_commits
 from agentd.worker.commit.duplicates import Duplicates
 from agentd.worker.commit.recording import record, record_keyed_tags, record_tags
 from agentd.worker.commit.streams import commit_values, end_stream, stream_commits
@@ -86,7 +86,7 @@ class LocalQueue:
         """Whether only the scheduler works."""
         self._calls = 0
         self.serve(runners)
-        self._broker.publish_in_turn(run_request.begin)
+        self._broker.publish_when_room(run_request.begin)
 
     def serve(self, runners: Iterable[ProcessorRunner]) -> None:
         """Add processors; the time limit begins."""
@@ -362,7 +362,7 @@ class LocalQueue:
         chosen = set(map(id, commits))
         self._ended = [commit for commit in self._ended if id(commit) not in chosen]
         self._record(commits)
-        self._release([commit.item for commit in commits])
+        self._release([commit.call for commit in commits])
 
     def _record(self, commits: list[Commit]) -> None:
         for commit in stream_commits(self._control, commits):
@@ -377,8 +377,8 @@ class LocalQueue:
 
     def _commit_stream(self, commit: Commit) -> None:
         """Pass on the values of a stream, even a failed one; no other call ran before its end."""
-        assignment = self._runners[commit.item.route.queue].assignment
-        self._publish_committed(commit_values(self._control, assignment, [commit.item]).outgoing)
+        assignment = self._runners[commit.call.route.queue].assignment
+        self._publish_committed(commit_values(self._control, assignment, [commit.call]).outgoing)
         end_stream(self._control, assignment, commit)
 
     def _publish_committed(self, outgoing: Sequence[Outgoing]) -> None:
@@ -387,7 +387,7 @@ class LocalQueue:
             self.sent += outgoing
         if due := [message for message in outgoing if not message.delay]:
             self._control.store.traffic.outbox.mark_sent(due)
-            self._broker.publish_in_turn(due)
+            self._broker.publish_when_room(due)
 
 
 def _time_limit_text(run_request: LocalRunRequest) -> str:

@@ -60,7 +60,7 @@ class MemoryBroker:
         self._fill(queue)
         return message
 
-    def publish_in_turn(self, messages: Iterable[Outgoing]) -> None:
+    def publish_when_room(self, messages: Iterable[Outgoing]) -> None:
         """Publish as a worker does: messages for a full queue wait until it has room."""
         for outgoing in messages:
             self._refused.setdefault(outgoing.queue, deque()).append(outgoing.message)

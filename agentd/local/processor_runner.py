@@ -69,9 +69,9 @@ _INTERRUPTS = frozenset({"KeyboardInterrupt", "BdbQuit"})
 class RecordingWire(Wire):
     """Collects the frames that the executor's code sends."""
 
-    def __init__(self, item: ActiveCall, serve: Callable[[CallRequest], None]) -> None:
+    def __init__(self, call: ActiveCall, serve: Callable[[CallRequest], None]) -> None:
         self.frames: list[Frame] = []
-        self._item = item
+        self._item = call
         self._serve = serve
 
     def request(self, _call_id: str, kind: str, head: Any, *, waits: bool = True) -> Any:
@@ -147,7 +147,7 @@ class ProcessorRunner:
     publish: Callable[[list[Outgoing]], None] = field(init=False)
     """Queues what a running call has sent."""
 
-    def run(self, item: ActiveCall) -> CallEnd:
+    def run(self, call: ActiveCall) -> CallEnd:
         """Run an admitted call and return its outcome.
 
         Raises:
@@ -156,10 +156,10 @@ class ProcessorRunner:
         self.switcher.show(self.context)
         if isinstance(self.source, ContainedCode):
             self.source.serve = self._serve
-            return self.source.run(item, self._time_left(item))
-        item.start(self.control.clock.monotonic(), self.control.clock.now())
-        outcome = self._execute(item)
-        item.move(CallState.ENDED)
+            return self.source.run(call, self._time_left(call))
+        call.start(self.control.clock.monotonic(), self.control.clock.now())
+        outcome = self._execute(call)
+        call.move(CallState.ENDED)
         return outcome
 
     def _serve(self, request: CallRequest) -> None:
@@ -169,28 +169,28 @@ class ProcessorRunner:
         self.values.store(request.value_ids())
         serve(Serving(self.control, self.publish, self.assignment), [request])
 
-    def _execute(self, item: ActiveCall) -> CallEnd:
+    def _execute(self, call: ActiveCall) -> CallEnd:
         if isinstance(self.source, Python):
             self.source.reset()  # another processor may have run in between
         sends = self.source.sends if isinstance(self.source, Python) else sending.Refusing()
-        wire = RecordingWire(item, self._serve)
-        limit = self._time_left(item)
+        wire = RecordingWire(call, self._serve)
+        limit = self._time_left(call)
         source: Any = self.source
         if self.post_mortem:
             source = DebuggedSource(source)
         interrupts.error = None
         with _installed(sends, self.switcher), _interrupt_after(limit, wire):
-            main.answer(wire, self.screen, source, call_head(item), item.input.body)
+            main.answer(wire, self.screen, source, call_head(call), call.input.body)
         if isinstance(interrupts.error, CallCancelled):
             raise KeyboardInterrupt
         if self.screen.text:
-            take_output(item, "stdout", self.screen.text)
+            take_output(call, "stdout", self.screen.text)
         if interrupts.error is not None:
-            return self._timeout_outcome(item, wire.frames, limit)
+            return self._timeout_outcome(call, wire.frames, limit)
         outcomes = [
             outcome
             for frame in wire.frames
-            if (outcome := handle_frame(item, frame, self.control.clock))
+            if (outcome := handle_frame(call, frame, self.control.clock))
         ]
         outcome = outcomes[-1]
         kind = outcome.failure.type if outcome.failure else ""
@@ -204,24 +204,24 @@ class ProcessorRunner:
         with _installed(sending.Refusing(), self.switcher):
             self.source.stop()
 
-    def _time_left(self, item: ActiveCall) -> float:
+    def _time_left(self, call: ActiveCall) -> float:
         """Return how many seconds a call may take; 0 for any."""
-        limit = item.time_limit(self.assignment.processor.spec.timeout) or inf
+        limit = call.time_limit(self.assignment.processor.spec.timeout) or inf
         if self.end < inf:  # rounded up, so that the run has reached its limit, too
             left = ceil(10 * (self.end - SystemClock.monotonic())) / 10
             limit = min(limit, max(0.1, left))
         return 0.0 if limit == inf else limit
 
-    def _timeout_outcome(self, item: ActiveCall, frames: list[Frame], limit: float) -> CallEnd:
+    def _timeout_outcome(self, call: ActiveCall, frames: list[Frame], limit: float) -> CallEnd:
         """Return the outcome of a call that timed out, with the place where it was interrupted."""
-        interruption = Interruption(partial(from_timeout, item, limit, self.control.clock), inf)
+        interruption = Interruption(partial(from_timeout, call, limit, self.control.clock), inf)
         for frame in frames:
             if frame.kind is Kind.INTERRUPTED:
                 interruption.traceback = frame.head["traceback"]
             elif frame.kind in (Kind.DONE, Kind.FAILED):
-                item.collected = with_discarded(item.collected, frame)
+                call.collected = with_discarded(call.collected, frame)
             elif frame.kind in (Kind.EMIT, Kind.YIELD, Kind.COLLECTED):
-                handle_frame(item, frame, self.control.clock)
+                handle_frame(call, frame, self.control.clock)
         return interruption.outcome()
 
 

@@ -1,7 +1,7 @@
 """Runs code in the process of a test, with its modules, mocks and variables, which it restores.
 
-*The code* is that of the processors, as opposed to the test. A *dispatcher* receives each
-`task.send`: that of the code adds it to the running call, and that of the test starts a run.
+"The code" is the code of the processors, as opposed to the test. Each has a `Dispatcher` for
+`task.send`: a send of the code is added to the running call, and a send of the test starts a run.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from flowctl.portable.tasks import sending
 
 log = logging.getLogger("flowctl")
 
-_TURN_TIMEOUT = 5.0
+_MAX_WAIT_FOR_CALL = 5.0
 """Seconds after which the running code is assumed to wait for an unknown thread that sends."""
 _IS_CODE: ContextVar[bool] = ContextVar("flowctl_is_code", default=False)
 _THREADS_OF_CODE: weakref.WeakSet[threading.Thread] = weakref.WeakSet()
@@ -112,7 +112,7 @@ class _ByThread:
         self.ended = threading.Event()
 
     def __getattr__(self, name: str) -> Any:
-        if not _is_code() and self.ended.wait(_TURN_TIMEOUT):
+        if not _is_code() and self.ended.wait(_MAX_WAIT_FOR_CALL):
             return getattr(self._of_test, name)
         return getattr(self._of_code, name)
 

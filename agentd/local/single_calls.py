@@ -19,7 +19,7 @@ from agentd.local.processor_runner import load_apart
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.masking import Mask
 from agentd.worker.call.routing import CallEnd
-from agentd.worker.commit.batches import Commit
+from agentd.worker.commit.commits import Commit
 from flowctl.base import decoding
 from flowctl.base.clock import SystemClock
 from flowctl.errors import TooLarge
@@ -81,7 +81,7 @@ class SingleCalls(LocalQueue):
         self._failed = None
         self._batch_end = SystemClock.monotonic() + _BATCH_LIMITS * limit
         queue = self.sockets[socket].queue
-        self._broker.publish_in_turn(Outgoing(queue=queue, message=sent) for sent in messages)
+        self._broker.publish_when_room(Outgoing(queue=queue, message=sent) for sent in messages)
         self.run()
         return [self._outcomes.pop(message.id) for message in messages]
 

@@ -4,10 +4,9 @@ A deployment has at most one worker: a new one is started only after the process
 ended. `decide` compares the desired with the observed state each time, so a missed event is made up
 for at the next one; it records what it has ordered, so that it orders it once.
 
-An *assignment* is what the database prescribes for the deployment. Its `doomed` is the pid of a
-worker that a user wants to kill, and `superseded` that of one to be replaced. To *drain* a worker
-is to let it finish its calls and exit; to *cut it short* is to interrupt them. `ending` means that
-the agent shuts down with its workers.
+In an assignment, `doomed` is the pid of a worker that a user wants to kill, and `superseded` the
+pid of a worker that is to be replaced. A draining worker finishes its calls and exits; a worker
+that is cut short interrupts them. `ending` means that the agent shuts down with its workers.
 """
 
 from __future__ import annotations

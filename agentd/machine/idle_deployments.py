@@ -4,8 +4,7 @@ A worker ends when its processor had no calls for `idle_after`. The agent then w
 and starts a worker for the first message.
 
 `DeploymentState.idle` has the `fingerprint` of the assignment while the deployment is idle, and is
-empty otherwise. The agent keeps one *spare* worker without a deployment, so that this start is
-quick.
+empty otherwise.
 """
 
 from __future__ import annotations

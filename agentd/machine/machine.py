@@ -6,9 +6,7 @@ So the order of inputs does not matter, and a missed input costs one tick.
 Invariants: no deployment has two workers; what is not desired is stopped; what cannot be known (the
 database is unavailable, a recovered worker before the first read) is left alone.
 
-An *idle* deployment has no worker until its next message (`idle_deployments.py`). Once it only
-waits for that, it is *resting*, and ticks skip it. `ending` means that the agent shuts down with
-its workers. A *canary* is the new code of a rollout, which runs beside the stable code.
+Ticks skip an idle deployment that only waits for its next message (`idle_deployments.py`).
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Extracts the cause of a failure from the output of git, uv, pip or venv. Pure.
 
-The *head* is the first line that reports an error, such as `error: No solution found`. Its *cause*
-comes from other lines: the error of a compiler, of the network, or the innermost `cause:` below it.
-The reason that users see is `head: cause`.
+Users see the first line that reports an error, such as `error: No solution found`, followed by a
+cause from other lines: the error of a compiler, of the network, or the innermost `cause:` below
+that line.
 """
 
 from __future__ import annotations

@@ -31,12 +31,12 @@ _KEYS_OF_UV = (
 
 def of_uv(settings: Table, versions: Mapping[str, str]) -> dict[str, Any]:
     """Return the settings of uv that affect builds; `versions` are those of the locked packages."""
-    found = {key: settings[key] for key in _KEYS_OF_UV if key in settings}
-    if extra := dig(found, "extra-build-dependencies"):
-        found["extra-build-dependencies"] = {
+    uv_settings = {key: settings[key] for key in _KEYS_OF_UV if key in settings}
+    if extra := dig(uv_settings, "extra-build-dependencies"):
+        uv_settings["extra-build-dependencies"] = {
             name: [_pinned(entry, versions) for entry in entries] for name, entries in extra.items()
         }
-    return found
+    return uv_settings
 
 
 def _pinned(entry: Any, versions: Mapping[str, str]) -> Any:
@@ -54,18 +54,18 @@ def of_poetry(installer: Table) -> dict[str, Any]:
     >>> of_poetry({"no-binary": "lxml,pillow", "only-binary": ":none:"})
     {'no-binary-package': ['lxml', 'pillow']}
     """
-    found: dict[str, Any] = {}
+    uv_settings: dict[str, Any] = {}
     for key, key_of_uv in (("no-binary", "no-binary"), ("only-binary", "no-build")):
         value = installer.get(key, [])
         words = value if isinstance(value, list) else str(value).split(",")
         names = [str(word).strip().lower() for word in words]
         if {":all:", "true"} & {*names}:
-            found[key_of_uv] = True
+            uv_settings[key_of_uv] = True
         elif names := [name for name in names if name not in ("", ":none:", "false")]:
-            found[f"{key_of_uv}-package"] = names
+            uv_settings[f"{key_of_uv}-package"] = names
     if by_package := dig(installer, "build-config-settings"):
-        found["config-settings-package"] = by_package
-    return found
+        uv_settings["config-settings-package"] = by_package
+    return uv_settings
 
 
 def needs_environment(settings: Table, name: str) -> bool:

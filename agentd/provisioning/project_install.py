@@ -1,12 +1,12 @@
 """Let the tool of a project install its dependencies, in a temporary copy of the checkout.
 
-The *tool* is uv, Poetry or pip, as the files of the project imply. It works in a copy because its
+The tool is uv, Poetry or pip, as the files of the project imply. It works in a copy because its
 files are edited first. `Dependencies` describes the fields that decide this. Three kinds of
 packages are left out of the tool's installation:
 
-- *skipped* ones, such as flowctl itself, are not installed at all;
-- *imported* ones belong to the project, and are imported from the checkout;
-- *mirrored* ones are locked to PyPI, which this host replaces. They are installed beforehand from
+- `skipped` ones, such as flowctl itself, are not installed at all;
+- `imported` ones belong to the project, and are imported from the checkout;
+- `mirrored` ones are locked to PyPI, which this host replaces. They are installed beforehand from
   the host's index, with the locked versions and hashes, and the project's `build_settings`. Those
   that are built without isolation follow afterwards.
 """

@@ -1,7 +1,7 @@
 """Write the snapshot of an uploaded project into the cache of this host.
 
-A *snapshot* is the digest of one upload; the database has its list of files and their contents
-(*blobs*). Its *checkout* is the folder with these files.
+`snapshot` is the digest of one upload. The database has the list of its files, and their contents
+as blobs.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """flowctl's own kind of application: the tasks of an `App`, or functions of a module or class.
 
-An *override* is source text from the worker that replaces one function.
+`overrides` in the setup has source text that replaces single functions.
 """
 
 from __future__ import annotations

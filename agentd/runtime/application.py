@@ -1,4 +1,4 @@
-"""What an executor needs of an *application*: the code whose tasks it runs.
+"""What an executor needs of the application whose tasks it runs.
 
 That is a module with an `App` or plain functions (`app_tasks.py`), a Celery application
 (`celery_tasks/`), or a project with `django.tasks` (`django_tasks/`). `applications.py` loads the

@@ -20,7 +20,7 @@ _MOST_FILES = 8
 
 
 def receive(connection: socket.socket) -> "tuple[dict, list[int]]":  # type: ignore[type-arg]
-    """Return the worker's order and the files that came with it; exit if the worker is gone."""
+    """Return the start request and the files that came with it; exit if the worker is gone."""
     files = array.array("i")
     data, ancillary, _flags, _address = connection.recvmsg(
         4, socket.CMSG_SPACE(_MOST_FILES * files.itemsize)
@@ -38,7 +38,7 @@ def receive(connection: socket.socket) -> "tuple[dict, list[int]]":  # type: ign
     return json.loads(text.decode()), list(files)
 
 
-def execute(order: "dict", files: "list[int]") -> None:  # type: ignore[type-arg]
+def execute(start_request: "dict", files: "list[int]") -> None:  # type: ignore[type-arg]
     """Replace this process by the executor."""
     link, stdout, stderr, *permits = files
     os.setsid()
@@ -50,11 +50,11 @@ def execute(order: "dict", files: "list[int]") -> None:  # type: ignore[type-arg
     for number in (stdout, stderr):
         os.close(number)
     numbers = [str(number) for number in (link, os.getppid(), *permits)]
-    environment = dict(os.environ, **order["environment"])
-    python = order.get("python")  # a mounted one
+    environment = dict(os.environ, **start_request["environment"])
+    python = start_request.get("python")  # a mounted one
     if python and "LD_PRELOAD" in environment:  # for the program; process.py restores it
         environment["FLOWCTL_PRELOAD"] = environment.pop("LD_PRELOAD")
-    command = [*(python or [sys.executable]), *order["arguments"], *numbers]
+    command = [*(python or [sys.executable]), *start_request["arguments"], *numbers]
     os.execve(command[0], command, environment)
 
 
@@ -73,7 +73,7 @@ def main() -> None:
     """Start the executor and wait for its end, or that of the worker."""
     worker = socket.socket(socket.AF_UNIX)
     worker.connect(sys.argv[1])
-    order, files = receive(worker)
+    start_request, files = receive(worker)
     ended, wakeup = os.pipe()
     os.set_blocking(wakeup, False)
     signal.signal(signal.SIGCHLD, lambda number, frame: None)
@@ -81,7 +81,7 @@ def main() -> None:
     executor = os.fork()
     if not executor:
         try:
-            execute(order, files)
+            execute(start_request, files)
         finally:
             os._exit(127)
     for number in files:

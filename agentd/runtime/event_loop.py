@@ -33,8 +33,8 @@ _MOST_SHOWN = 10
 """Maximum tasks in the traceback of an interrupted call."""
 _LONG_PAUSE = 0.01
 """Seconds after which a loop that did not run catches up."""
-_CATCH_UP_TURNS = 10
-"""Turns of the loop in which the end of a connection reaches its pool, also through TLS."""
+_CATCH_UP_ITERATIONS = 10
+"""Iterations of the loop in which the end of a connection reaches its pool, also through TLS."""
 _READ_TIMEOUT = 0.1
 """Seconds in which other code may still read the exception of a task."""
 
@@ -129,8 +129,8 @@ class EventLoop:
     def _catch_up(self) -> None:
         """Handle events from while the loop was stopped, or a call may get a closed connection."""
         if abs(self.loop.time() - self._ran_at) >= _LONG_PAUSE and self._can_run():
-            for _ in range(_CATCH_UP_TURNS):
-                self.loop.stop()  # before a run, it means one turn
+            for _ in range(_CATCH_UP_ITERATIONS):
+                self.loop.stop()  # before a run, it means one iteration
                 self._run_until_stopped()
 
     def _run_until_stopped(self) -> None:

@@ -4,8 +4,8 @@ Another thread reads the frames, so a blocked loop delays neither plain function
 
 To interrupt a call, its coroutine is cancelled, or an exception is raised in its thread. A
 coroutine that blocks the loop cannot be cancelled, so `LoopWatch` has a signal raise the exception
-in it. If it still blocks other calls after the grace period, the process exits. An *abandoned* job
-is a thread of `asyncio.to_thread` that still runs although its wait was cancelled.
+in it. If it still blocks other calls after the grace period, the process exits. A thread of
+`asyncio.to_thread` that still runs after its wait was cancelled is reported as abandoned.
 """
 
 from __future__ import annotations

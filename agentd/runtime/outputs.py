@@ -1,9 +1,8 @@
 """Sends the outputs of a call: yielded values, filled plugs, routes and its result.
 
-`call` is the head of the CALL frame (`wire.py`). It has `credits` if the socket is a *stream*,
-whose values leave while the generator runs; 0 means that the generator never waits. `offered` has
-the reserved parameters that the function takes (`tasks.OFFERED`): it may store values by plug in
-`plugs`, and choose plugs in `routes`. Routes of None mean all plugs.
+`call` has `credits` if the socket is a stream; 0 means that the generator never waits. `offered`
+has the reserved parameters that the function takes (`tasks.OFFERED`): the function may store values
+by plug in `plugs`, and choose plugs in `routes`. Routes of None mean all plugs.
 """
 
 from __future__ import annotations

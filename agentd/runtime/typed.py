@@ -1,7 +1,7 @@
 """Typed tasks: their annotations convert and check arguments and results.
 
-`form` and `call` are the head of the CALL frame; `tasks.py` explains its forms of input, and the
-reserved parameters in `offered`. `wait` runs a coroutine to its end, for async hooks.
+`form` is the head of the CALL frame, like `call`. `wait` runs a coroutine to its end, for async
+hooks.
 """
 
 from __future__ import annotations

@@ -1,15 +1,15 @@
 """Inputs and results: JSON, text and bytes, and references to the files of large values.
 
-`call` is the head of the CALL frame (`wire.py`), and `call["values"]` is the folder of these files.
-Before a call, the worker fetches each file of the input into it as `ID.in`; afterwards it stores
-the files `ID.out` that were written here. Without a folder, a result stays whole in its body.
+`call["values"]` is the folder of these files. Before a call, the worker fetches each file of the
+input into that folder as `ID.in`; afterwards it stores the files `ID.out` that were written here.
+Without a folder, a result stays whole in its body.
 
 A *reference* is a JSON object such as `{"$flowctl": ID, "type": "list", "size": 2000000}`. A small
 value that is not JSON has no file: its ID is `""`, and its bytes are in the member `data`. An
 object that has the key `$flowctl` but not this form is ordinary data (`references.is_reference`).
 
-*Marks* are members `$flowctl_unset`, which name the fields that a pydantic model left unset; only
-typed tasks keep them.
+The key `$flowctl_unset` of an object names the fields that a pydantic model left unset; only typed
+tasks keep that key.
 """
 
 from __future__ import annotations

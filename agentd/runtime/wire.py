@@ -1,9 +1,8 @@
 """The frames between an executor and its worker; `agentd/execution/frames.py` is the other end.
 
-A *frame* has a kind, a *head* (JSON) and a *body* (bytes). In this folder, `setup` is the head of
-the SETUP frame, and `call` that of a CALL frame; the worker builds them in `setup_of` and
-`call_head`. While a call runs, the executor keeps its state in the same dict, such as `wire`,
-`sends` and `report`.
+The worker builds the heads of SETUP and CALL frames in `setup_of` and `call_head`; this folder
+calls them `setup` and `call`. While a call runs, the executor keeps its state in the same dict,
+such as `wire`, `sends` and `report`.
 
 A CREDIT frame lets a stream send more values, or with a `number` answers a request. `permits` is a
 pipe with one byte for each call, by which the worker can recall one that has not started; -1 for

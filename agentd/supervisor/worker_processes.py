@@ -3,10 +3,10 @@
 The files are in one private folder per agent: an assignment, a status file and a registry entry for
 each worker. A process whose last argument is a file in that folder is one of our workers.
 
-A *token* is a random text among the arguments of a worker, and in the environment of its executors.
-It distinguishes a worker from a process that has reused its pid, and finds the processes that it
-left. A file `.bell` is a named pipe by which agent and worker wake each other. The README of agentd
-lists all files.
+Each worker has a random `token` among its arguments, and in the environment of its executors. The
+token distinguishes a worker from a process that has reused the pid, and finds the processes that
+the worker left. A file `.bell` is a named pipe by which agent and worker wake each other. The
+README of agentd lists all files.
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ from pathlib import Path
 from flowctl.errors import Conflict
 
 
-def claim(path: Path, name: str) -> int:
+def acquire(path: Path, name: str) -> int:
     """Lock the file for the lifetime of this process; return its descriptor.
 
     Raises:

@@ -1,7 +1,7 @@
 """What a worker knows of its agent, from the files that the agent renews and from its wake-ups.
 
-While the agent watches the database (see `agentd.lookout`), its workers *rest*: each reads only
-when it is woken.
+While the agent watches the database (see `agentd.lookout`), `is_resting` is true, and the worker
+reads the database only when the agent wakes it.
 """
 
 from __future__ import annotations

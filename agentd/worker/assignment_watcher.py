@@ -1,8 +1,7 @@
 """Watches the assignment of this worker and its queues, and renews what it holds.
 
-The *assignment* is what the worker must serve: its processor, sockets and plugs. It is read again
-when the *revision*, the database's count of changes, has risen. Each `tick` also renews the leases
-of the worker's calls, and follows cancellations.
+The assignment is read again when the revision has risen. Each `tick` also renews the leases of the
+worker's calls, and follows cancellations.
 
 Runs in the committer's thread, so that a worker needs only one database connection.
 """

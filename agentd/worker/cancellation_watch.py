@@ -1,7 +1,7 @@
 """Follows the cancellations of a worker's network.
 
-They are numbered: the worker *confirms* the *position* up to which it knows them, so that
-`flowctl cancel` can wait for that.
+Cancellations are numbered. The worker records the number (`position`) up to which it has applied
+them, and `flowctl cancel` waits for that record.
 """
 
 from __future__ import annotations

@@ -60,7 +60,7 @@ class IdleTimer:
         self._has_begun = True
         return is_first
 
-    def window(self, assignment: Assignment | None) -> int:
+    def max_prefetch(self, assignment: Assignment | None) -> int:
         """Return how many calls the worker may hold.
 
         The message that started it was delivered to the agent before, so the worker checks first

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import ParamSpec, TypeVar
 
 from flowctl.base.system import wakeup
-from flowctl.base.system.turns import Turn
+from flowctl.base.system.loop_lock import LoopLock
 from flowctl.base.system.waker import Waker
 
 P = ParamSpec("P")
@@ -30,8 +30,8 @@ class Inbox:
         self._wake = wake
         self._proceed = proceed
         self._posted: deque[Work] = deque()
-        self._turn = Turn(wake)
-        self._turn.take()
+        self._loop_lock = LoopLock(wake)
+        self._loop_lock.take()
 
     def __bool__(self) -> bool:
         """Return whether work waits for the main thread."""
@@ -51,7 +51,7 @@ class Inbox:
 
         It must not start executors: they are killed when the thread that started them ends.
         """
-        if self._posted or not self._turn.borrow(partial(self._run_here, work)):
+        if self._posted or not self._loop_lock.borrow(partial(self._run_here, work)):
             self.post(work)
 
     def attempt(self, work: Callable[[], bool]) -> bool:
@@ -61,17 +61,17 @@ class Inbox:
         """
         results: list[bool] = []
         if not self._posted:
-            self._turn.borrow(partial(self._run_here, lambda: results.append(work())))
+            self._loop_lock.borrow(partial(self._run_here, lambda: results.append(work())))
         return any(results)
 
     def _run_here(self, work: Work) -> None:
         work()
-        if self._turn.lasts_beyond(self._proceed()):
+        if self._loop_lock.lasts_beyond(self._proceed()):
             self._wake()
 
     def wait(self, select: Callable[[], T], until: float) -> T:
         """In the main thread: return the result of `select`, which waits until `until`."""
-        return self._turn.lend(select, until)
+        return self._loop_lock.lend(select, until)
 
     def run_posted(self) -> None:
         """Run the work that was posted so far; in the main thread."""

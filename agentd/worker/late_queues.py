@@ -1,8 +1,8 @@
 """Lets a worker with many new tasks start before the queues for their dead letters exist.
 
-Creating those takes RabbitMQ half of the time, and the scheduler does it last. They are *late*
-until the worker has checked them. A dead letter for a late queue stays in the outbox, and its call
-unacknowledged (`commit/outputs.py`).
+Creating these queues takes RabbitMQ half of the time, and the scheduler creates them last. Until
+the worker has checked such a queue, a dead letter for the queue stays in the outbox, and its call
+stays unacknowledged (`commit/outputs.py`).
 """
 
 from __future__ import annotations

@@ -166,11 +166,11 @@ def _begin(
         stack.close()
         _exit(0)
     os.close(line)
-    order = decoding.decode(body, BeginRequest)
-    _open_log(order.log)
+    begin_request = decoding.decode(body, BeginRequest)
+    _open_log(begin_request.log)
     logging.disable(logging.NOTSET)
-    _show_arguments([*_WORKER, request.token, order.assignment])
-    return read_identity(order.assignment), control
+    _show_arguments([*_WORKER, request.token, begin_request.assignment])
+    return read_identity(begin_request.assignment), control
 
 
 def _connect(

@@ -2,9 +2,8 @@
 
 Other threads use its inbox. It waits for nothing but its selector; the committer uses the database.
 
-The README of agentd describes the way of a call, *eager steps*, *held* calls and the *sides* of a
-rollout. `intake/consumer.py` explains *lanes* and their *windows*. `_stable` manages the executors
-of the present code; `_executors` is the same object, or `_sides` while a canary has executors.
+A call passes `_receive`, `_admit`, an executor, `_commit` and `_release`, in that order.
+`_executors` is the same object as `_stable`, or as `_sides` while a canary has executors.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.joins import is_gathered
 from agentd.worker.call.streams import Stream
 from agentd.worker.command_mailbox import CommandMailbox
-from agentd.worker.commit.batches import CommitterCallbacks, commit_of, delay_commits, unrun_commits
+from agentd.worker.commit.commits import CommitterCallbacks, commit_of, delay_commits, unrun_commits
 from agentd.worker.commit.committer import Committer
 from agentd.worker.commit.long_calls import (
     CLAIMED_AFTER,
@@ -52,8 +51,8 @@ from agentd.worker.intake.handover import Handover
 from agentd.worker.intake.partition_demand import (
     Demand,
     PartitionIntake,
+    max_taken_calls,
     taken_calls,
-    taken_window,
 )
 from agentd.worker.intake.socket_changes import has_lost_socket, needs_new_parameters, new_tasks
 from agentd.worker.intake.triage import Key, Triage, key_of
@@ -75,11 +74,11 @@ log = logging.getLogger(__name__)
 TICK = 0.5
 """Seconds between ticks after any event."""
 COMMIT_SECONDS = 30.0
-EAGER_MEAN = 0.05
-"""Mean seconds of calls from which the time of the broker does not matter, and no step is eager."""
-EAGER_HELD = 1.0
+EAGER_MAX_DURATION = 0.05
+"""Steps are eager only if calls take fewer seconds on average; else the broker costs little."""
+EAGER_MAX_AGE = 1.0
 """Seconds after a delivery at which the next step is published again."""
-_RELEASED = CallState.RELEASED  # to look up a member takes as long as a call of a function
+_RELEASED = CallState.RELEASED  # saves the slow look-up of an enum member
 
 
 class Worker:
@@ -98,15 +97,15 @@ class Worker:
         self._in_flight: dict[Key, ActiveCall] = {}
         """All calls that were received and are not released yet."""
         self._assignment: Assignment | None = None
-        self._setup: Assignment | None = None
+        self._executor_assignment: Assignment | None = None
         """The assignment with which executors start; the first one is known before it applies."""
-        self._is_crowded = False
+        self._has_stuck_gathers = False
         """Whether calls with complete gathers wait while every executor is in a long call."""
         self._next_tick = 0.0
         self._supervise_at = self._timeout_at = inf
         self._prefetch = 0
-        self._window = 0
-        """The window of the executors from which the prefetch was last derived."""
+        self._desired_prefetch = 0
+        """What the executors last needed; rates and claimed calls make `_prefetch` smaller."""
         self._has_timeouts = False
         callbacks = ExecutorCallbacks(
             self._on_ended,
@@ -117,7 +116,7 @@ class Worker:
             self._on_requested,
         )
         self._stable = BatchManager(self._selector, self._make_executor, callbacks, self._clock)
-        self._code = LoadedCode(self._stable.pool, identity.status, self._clock)
+        self._loaded_code = LoadedCode(self._stable.pool, identity.status, self._clock)
         self._triage = Triage(identity, self._clock, control.has_accounts)
         self._admission = Admission(self._stable, self._clock)
         self._sides = Sides(self._stable, self._admission, self._selector, callbacks, self._clock)
@@ -133,13 +132,13 @@ class Worker:
         self._handover = Handover(control, self._consumer, self._in_flight.values())
         self._watcher = self._make_watcher(control)
         self._watcher.has_leases = self._has_calls
-        self._idle = IdleTimer(self._clock, has_agent=lambda: self._watcher.may_end)
+        self._idle_timer = IdleTimer(self._clock, has_agent=lambda: self._watcher.may_end)
         self._commands = Commands()
         self._mailbox = self._watcher.mailbox = CommandMailbox(
             control, self._identity, self._inbox.callback_for(self._deliver_commands)
         )
         self._committer = self._make_committer(control)
-        self._values = ValueTransfers(
+        self._value_transfers = ValueTransfers(
             control,
             self._inbox,
             lambda: executor_setup.value_folder(control, self._latest_assignment(), self._identity),
@@ -158,16 +157,16 @@ class Worker:
         )
 
     def _make_watcher(self, control: Control) -> AssignmentWatcher:
-        posting = self._inbox.callback_for
+        in_main_thread = self._inbox.callback_for
         return AssignmentWatcher(
             control,
             self._identity,
-            assign=posting(self._assign),
-            drop=posting(self._drop),
-            on_error=posting(partial(self._set_error, "watcher")),
+            assign=in_main_thread(self._assign),
+            drop=in_main_thread(self._cancel),
+            on_error=in_main_thread(partial(self._set_error, "watcher")),
             release=__version__,
             is_notified=self._wakeup.is_connected,
-            prepare=posting(self._set_up_executors),
+            prepare=in_main_thread(self._set_up_executors),
         )
 
     def _make_committer(self, control: Control) -> Committer:
@@ -178,15 +177,17 @@ class Worker:
             run_taken=inbox.callback_for(self._run_taken),
             set_intake=inbox.callback_for(self._set_intake),
             release=lambda calls: inbox.run(partial(self._release, calls)),
-            counted=inbox.callback_for(self._on_counted),
+            on_counted=inbox.callback_for(self._on_counted),
             post=inbox.post,
             on_error=inbox.callback_for(partial(self._set_error, "committer")),
-            full=inbox.callback_for(self._on_full_queues),
-            resume=lambda stream, portions: inbox.run(partial(self._resume, stream, portions)),
-            hold=inbox.callback_for(self._on_long_queues),
+            on_full_queues=inbox.callback_for(self._on_full_queues),
+            resume_stream=lambda stream, portions: inbox.run(
+                partial(self._resume, stream, portions)
+            ),
+            on_long_queues=inbox.callback_for(self._on_long_queues),
             assignment=self._latest_assignment,
             tick=self._watcher.tick,
-            pace=lambda: self._watcher.pace,
+            tick_interval=lambda: self._watcher.pace,
             is_resting=lambda: self._watcher.agent.is_resting,
             late_queues=lambda: self._watcher.late_queues.names,
         )
@@ -274,7 +275,9 @@ class Worker:
         if self._built_environment(assignment):
             self._set_up_executors(assignment)
         else:
-            self._set_up_executors(executor_setup.with_built_code(self._setup, assignment))
+            self._set_up_executors(
+                executor_setup.with_built_code(self._executor_assignment, assignment)
+            )
         self._triage.unloaded |= new_tasks(self._latest_assignment(), assignment)
         self._consume()
         self._return(withdraw_paused(self._admission, self._executors))
@@ -310,8 +313,8 @@ class Worker:
 
     def _set_up_executors(self, assignment: Assignment) -> None:
         """Start an assignment's executors; replace running ones only if their setup changed."""
-        before = self._setup
-        self._setup = assignment
+        before = self._executor_assignment
+        self._executor_assignment = assignment
         # Executors may report their commands before `_assign`, which waits for the broker.
         self._mailbox.application = application_of(assignment.processor.spec.source)
         timeouts = (socket.spec.timeout for socket in assignment.sockets)
@@ -340,8 +343,11 @@ class Worker:
     def _on_agent_change(self) -> None:
         self._watcher.announce()
         self._committer.wake()
-        if self._setup and 0 <= self._identity.generation != self._setup.processor.generation:
-            self._set_up_executors(self._setup)
+        if (
+            self._executor_assignment
+            and 0 <= self._identity.generation != self._executor_assignment.processor.generation
+        ):
+            self._set_up_executors(self._executor_assignment)
         elif self._assignment and self._built_environment(self._assignment):
             self._assign(self._assignment)
 
@@ -364,7 +370,7 @@ class Worker:
         is_outdated |= self._reporter.executor_generation != assignment.processor.generation
         return is_outdated or bool(self._triage.unloaded)
 
-    def _drop(self, ended: Sequence[str], position: int, is_all: bool) -> None:
+    def _cancel(self, ended: Sequence[str], position: int, is_all: bool) -> None:
         """Cancel these calls, runs and canvases here; other deliveries are dropped on arrival."""
         self._admission.cancellations.start(ended, position, self._in_flight, is_all=is_all)
         self._end_cancelled()
@@ -380,20 +386,24 @@ class Worker:
 
     def _make_executor(self, number: int) -> Executor | None:
         setup = self._latest_assignment()
-        self._code.record_start(number, setup)
+        self._loaded_code.record_start(number, setup)
         return make_executor(setup, self._identity, self._stable.callbacks, self._clock, number)
 
     def _latest_assignment(self) -> Assignment:
-        assert self._setup is not None  # no call arrives and no executor starts before the first
-        return self._setup
+        assert (
+            self._executor_assignment is not None
+        )  # no call arrives and no executor starts before the first
+        return self._executor_assignment
 
     def _timeout(self) -> float:
-        return self._setup.processor.spec.timeout if self._setup else 0.0
+        return (
+            self._executor_assignment.processor.spec.timeout if self._executor_assignment else 0.0
+        )
 
     # Calls
 
     def _receive(self, batch: Sequence[Delivery | Broken], delivered: float) -> None:
-        self._idle.restart()
+        self._idle_timer.restart()
         triaged = self._triage.sort(batch, self._in_flight, delivered)
         if triaged.unbound:
             self._consumer.nack(triaged.unbound)
@@ -411,8 +421,8 @@ class Worker:
         self._admit(triaged.calls.values())
 
     def _run_taken(self, taken: Sequence[TakenCall]) -> None:
-        """Receive held calls whose turn has come."""
-        self._idle.restart()
+        """Receive held calls that the committer has taken from the database."""
+        self._idle_timer.restart()
         calls, unbound = taken_calls(self._triage, taken, self._clock.monotonic())
         self._committer.give_back(unbound)
         self._in_flight |= {key_of(call.message): call for call in calls}
@@ -426,14 +436,16 @@ class Worker:
         not look empty.
         """
         now = self._clock.monotonic()
-        is_short = self._stable.pace.mean < EAGER_MEAN and now - previous.delivered < EAGER_HELD
+        is_short = (
+            self._stable.pace.mean < EAGER_MAX_DURATION and now - previous.delivered < EAGER_MAX_AGE
+        )
         if not (is_short and self._is_free(now)):
             return False
         if (call := self._triage.eager(step, self._in_flight)) is None:
             return False
         call.tags = previous.take_tags()
         call.delivered = previous.delivered
-        self._idle.restart()
+        self._idle_timer.restart()
         self._in_flight[key_of(call.message)] = call
         self._admit((call,))
         return True
@@ -453,9 +465,12 @@ class Worker:
         if self._admission.backlogs.is_used:
             self._committer.count_ready(self._admission.backlogs.to_count(self._admission.now))
         if decisions.fetches:
-            self._values.fetch(decisions.fetches)
-        is_short = self._admission.canary and 0 < self._window < self._executors.window()
-        if (has_started and self._idle.begin()) or is_short:
+            self._value_transfers.fetch(decisions.fetches)
+        canary_needs_more = (
+            self._admission.canary
+            and 0 < self._desired_prefetch < self._executors.desired_prefetch()
+        )
+        if (has_started and self._idle_timer.begin()) or canary_needs_more:
             self._set_prefetch()
 
     def _on_counted(self, filled: Sequence[QueueName]) -> None:
@@ -466,7 +481,7 @@ class Worker:
     def _carry_out(self, decisions: Decisions) -> None:
         self._pass_to_committer(decisions)
         if decisions.reads:
-            self._values.read_fields(decisions.reads)
+            self._value_transfers.read_fields(decisions.reads)
         if decisions.stale:
             self._return(decisions.stale)
         if decisions.skipped or decisions.refused:
@@ -476,9 +491,9 @@ class Worker:
 
     def _pass_to_committer(self, decisions: Decisions) -> None:
         if decisions.lookups:
-            self._committer.look(decisions.lookups)
+            self._committer.look_up(decisions.lookups)
         if decisions.arrivals:
-            self._committer.arrive(decisions.arrivals)
+            self._committer.store_arrivals(decisions.arrivals)
         if decisions.holds:
             self._committer.hold(decisions.holds)
         if decisions.starts:
@@ -498,8 +513,8 @@ class Worker:
                 call.move(_RELEASED)
             if self._in_flight.get(key := key_of(call.message)) is call:
                 del self._in_flight[key]
-        if self._values.users:
-            self._values.release(calls)
+        if self._value_transfers.users:
+            self._value_transfers.release(calls)
         self._answer_duplicates(calls)
         if self._admission.cancellations.unconfirmed:
             self._end_cancelled()
@@ -518,7 +533,7 @@ class Worker:
     # Callbacks of the executor manager
 
     def _on_ended(self, ended: Sequence[EndedCall]) -> None:
-        self._values.pass_on(ended, self._commit)
+        self._value_transfers.pass_on(ended, self._commit)
 
     def _commit(self, ended: Sequence[EndedCall]) -> None:
         failures = [outcome for _, outcome in ended if outcome.failure]
@@ -527,11 +542,11 @@ class Worker:
         linger = self._executors.linger(commits, self._admission.waiting)
         self._committer.commit(commits, self._lingering.seconds(commits, linger))
         # Calls turned out to be shorter than assumed
-        if 1.5 * self._window < self._executors.window():
+        if 1.5 * self._desired_prefetch < self._executors.desired_prefetch():
             self._set_prefetch()
 
     def _on_yielded(self, call: ActiveCall) -> None:
-        self._values.pass_on_yielded(call, partial(self._committer.stream, call))
+        self._value_transfers.pass_on_yielded(call, partial(self._committer.stream, call))
 
     def _resume(self, stream: Stream, portions: int) -> None:
         if stream.has_diverged:  # its commit replaces the cancellation
@@ -541,24 +556,28 @@ class Worker:
 
     def _on_requested(self, request: CallRequest) -> None:
         request = request._replace(answer=self._inbox.callback_for(request.answer))
-        self._values.pass_on_request(request, self._committer.request)
+        self._value_transfers.pass_on_request(request, self._committer.request)
 
     def _on_returned(self, calls: Sequence[ActiveCall]) -> None:
         self._admission.put_back(calls)
 
     def _on_ready(self, head: dict[str, Any]) -> None:
         self._reporter.set_start_error("")
-        self._code.ready()
+        self._loaded_code.ready()
         if (names := tuple(map(str, head.get("commands", ())))) != self._mailbox.names:
             self._mailbox.names = names
             self._committer.wake()
         self._deliver_commands()
         self._partitions.has_loaded = True
-        if self._setup and self._identity.has_project(self._setup.processor.generation):
-            self._triage.unloaded = new_tasks(self._setup, self._assignment or self._setup)
+        if self._executor_assignment and self._identity.has_project(
+            self._executor_assignment.processor.generation
+        ):
+            self._triage.unloaded = new_tasks(
+                self._executor_assignment, self._assignment or self._executor_assignment
+            )
         self._consume()
         self._stable.set_batches(tasks=head.get("tasks") or [])
-        if (tasks := tasks_of(head, self._setup)) != self._admission.tasks:
+        if (tasks := tasks_of(head, self._executor_assignment)) != self._admission.tasks:
             self._admission.tasks = tasks
             self._watcher.show_tasks(tasks)
             self._committer.wake()
@@ -575,7 +594,7 @@ class Worker:
         now = self._clock.monotonic()
         # Waits for full queues are reported soon, because they may be cyclic.
         is_idle = self._stable.pool.is_idle and not self._triage.stopped_queues()
-        self._next_tick = now + (idle_tick(self._setup) if is_idle else TICK)
+        self._next_tick = now + (idle_tick(self._executor_assignment) if is_idle else TICK)
         self._timeout_at = inf
         if now < self._triage.lanes_due:
             self._next_tick = min(self._next_tick, self._triage.lanes_due)
@@ -595,7 +614,7 @@ class Worker:
         self._set_prefetch()
         self._record_running(now)
         self._lease_waiting(now)
-        self._values.tick(now, self._in_flight.values())
+        self._value_transfers.tick(now, self._in_flight.values())
         self._report()
         if not self.shutdown.has_begun:
             self._end_if_idle(now)
@@ -605,10 +624,14 @@ class Worker:
         begun, claims = self._long_calls.due(running, now)
         # Events that the committer cannot write yet stay with their call, which holds a limited
         # number.
-        shown = [] if self._committer.is_behind else [call for call in running if call.is_recorded]
+        shown = (
+            []
+            if self._committer.has_unwritten_events
+            else [call for call in running if call.is_recorded]
+        )
         emitted = [event for call in shown for event in call.emitted.give()]
         if begun or claims or emitted:
-            self._committer.begin(begun, claims, emitted, running_inputs(running, begun))
+            self._committer.record_running(begun, claims, emitted, running_inputs(running, begun))
 
     def _lease_waiting(self, now: float) -> None:
         """Show other workers the calls that have been here for long: they may receive copies."""
@@ -627,59 +650,69 @@ class Worker:
         # The next worker could run a call at once, so this one must be allowed to do so.
         is_busy = self._has_calls() or not self._stable.pool.is_idle
         is_busy = is_busy or self._admission.is_limited(now)
-        if self._idle.is_over(self._assignment, is_free=not (is_busy or self._reporter.outage)):
+        if self._idle_timer.is_over(
+            self._assignment, is_free=not (is_busy or self._reporter.outage)
+        ):
             self._reporter.is_idle = True
             self.shutdown.begin()
 
     def _set_prefetch(self) -> None:
         assignment = self._assignment
-        closed = assignment is None or assignment.processor.closed or is_paused(assignment)
-        is_ending = self.shutdown.has_begun
-        idle = self._handover.check() or closed or is_ending or bool(self._reporter.reason)
-        stuck = self._stable.is_stuck()
+        is_closed = assignment is None or assignment.processor.closed or is_paused(assignment)
+        is_unable = self.shutdown.has_begun or bool(self._reporter.reason)
+        accepts = not (self._handover.check() or is_closed or is_unable)
+        # While every executor is in a long call, further deliveries would only wait.
+        is_stuck = self._stable.is_stuck()
+        self._desired_prefetch = 0 if is_stuck else self._executors.desired_prefetch()
         running = self._executors.running_calls()
-        # A claimed call is acknowledged, so the broker does not count it, though its executor is
-        # busy.
+        # A claimed call occupies an executor, but is acknowledged: the broker does not count it.
         claimed = sum(call.state is CallState.CLAIMED for call in running)
-        self._window = 0 if stuck else self._executors.window()
-        held = max(0, self._window - claimed)
-        most = min(
-            self._admission.rate.window(len(running) + self._sides.extra, TICK),
-            self._idle.window(assignment),
+        limit = min(
+            self._admission.rate.max_prefetch(len(running) + self._sides.extra, TICK),
+            self._idle_timer.max_prefetch(assignment),
         )
         # Without the parameters of its task, a join would be complete with its first value.
-        takes_none = idle or not self._partitions.has_loaded
-        # While every executor is in a long call, further deliveries would only wait.
-        self._prefetch = 0 if takes_none or stuck else min(held, most)
+        may_receive = accepts and self._partitions.has_loaded
+        self._prefetch = min(max(0, self._desired_prefetch - claimed), limit) if may_receive else 0
         waiting = self._admission.waiting
-        self._is_crowded = stuck and (self._is_crowded or any(map(is_gathered, waiting)))
-        windows = {
+        self._has_stuck_gathers = is_stuck and (
+            self._has_stuck_gathers or any(map(is_gathered, waiting))
+        )
+        by_lane = {
             CALLS: self._prefetch,
-            GATHERS: 0 if takes_none or self._is_crowded else MAX_GATHERED,
+            GATHERS: MAX_GATHERED if may_receive and not self._has_stuck_gathers else 0,
         }
         for socket in self._triage.separate:
-            windows[socket] = self._socket_window(socket, running, most)
-        self._set_windows(windows, accepts=not idle)
+            by_lane[socket] = self._prefetch_of_socket(socket, running, limit)
+        self._apply_prefetch(by_lane, accepts=accepts)
         self._admission.backlogs.set_prefetch(self._prefetch)
-        # A low call may wait for longer than a broker waits for its acknowledgement.
-        is_overdue = waiting and self._clock.monotonic() - waiting[-1].delivered > CLAIMED_AFTER
-        is_late = self._admission.canary and self._admission.canary.is_overdue(self._admission.now)
-        if idle or stuck or is_late or (is_overdue and self._admission.backlogs.is_used):
-            self._give_back(keeps_batches=not idle)
+        if not accepts or is_stuck or self._has_overdue_calls():
+            self._give_back(keeps_batches=accepts)
 
-    def _socket_window(self, socket: str, running: Sequence[ActiveCall], most: int) -> int:
-        """Return the prefetch of a socket with a separate lane; `most` is the processor's limit."""
-        window, batched = self._executors.batch_window(socket, self._prefetch)
-        return min(window, self._admission.rate_window(socket, running, most, TICK) + batched)
+    def _has_overdue_calls(self) -> bool:
+        """Return whether a call of a canary or of a low priority nears the broker's ack timeout."""
+        admission = self._admission
+        if admission.canary and admission.canary.is_overdue(admission.now):
+            return True
+        if not (admission.waiting and admission.backlogs.is_used):
+            return False
+        return self._clock.monotonic() - admission.waiting[-1].delivered > CLAIMED_AFTER
 
-    def _set_windows(self, windows: dict[str, int], *, accepts: bool) -> None:
-        """Set how many deliveries each lane holds, and how many held calls are taken."""
-        windows_of_intake = self._partitions.windows(accepts=accepts)
+    def _prefetch_of_socket(self, socket: str, running: Sequence[ActiveCall], limit: int) -> int:
+        """Return the prefetch of a socket with a separate lane; `limit` is the processor's."""
+        desired, in_batches = self._executors.batch_prefetch(socket, self._prefetch)
+        by_rate = self._admission.max_prefetch_of_socket(socket, running, limit, TICK)
+        return min(desired, by_rate + in_batches)
+
+    def _apply_prefetch(self, by_lane: dict[str, int], *, accepts: bool) -> None:
+        """Set the prefetch of each lane, and how many held calls the committer takes."""
+        of_intake = self._partitions.prefetch_by_lane(accepts=accepts)
         blocked = self._deliveries_of_blocked()
-        self._consumer.window(windows | windows_of_intake, blocked, accepts=accepts)
+        self._consumer.set_prefetch(by_lane | of_intake, blocked, accepts=accepts)
         capacity = sum(executor.capacity for executor in self._stable.pool.within_size())
-        window = min(self._prefetch, taken_window(self._stable.pace, capacity) + self._sides.extra)
-        if demand := self._partitions.change(Demand(self._assignment, accepts, window, windows)):
+        useful = max_taken_calls(self._stable.pace, capacity) + self._sides.extra
+        max_taken = min(self._prefetch, useful)
+        if demand := self._partitions.change(Demand(self._assignment, accepts, max_taken, by_lane)):
             self._committer.demand(demand)
 
     def _deliveries_of_blocked(self) -> list[tuple[QueueName, Tag]]:
@@ -734,7 +767,7 @@ class Worker:
     def _close(self) -> None:
         self._set_prefetch()
         self._executors.close()
-        self._values.close()
+        self._value_transfers.close()
         self._committer.stop(COMMIT_SECONDS)
         self._consumer.close()
         self._reporter.end(self._clock.monotonic())

@@ -56,7 +56,7 @@ class _Here:
     pid = os.getpid()
     arrivals: dict[int, threading.Lock] = {}
     """By process ID: makes other threads wait for the first one that detects the fork."""
-    turn = threading.Lock()
+    fork_lock = threading.Lock()
     """Held during a fork, so that threads fork one after the other."""
     paused: list[ProcessBound] = []
 
@@ -129,15 +129,15 @@ def _all_bound() -> list[ProcessBound]:
 
 
 def _before() -> None:
-    _Here.turn.acquire()
+    _Here.fork_lock.acquire()
     for is_inner in (False, True):
         # Objects that other threads create meanwhile are paused in the next round.
-        while rest := [
+        while unpaused := [
             bound
             for bound in _all_bound()
             if bound.is_inner is is_inner and bound not in _Here.paused
         ]:
-            for bound in rest:
+            for bound in unpaused:
                 _Here.paused.append(bound)
                 bound.before_fork()
 
@@ -146,11 +146,11 @@ def _in_parent() -> None:
     for bound in _Here.paused:
         bound.after_fork()
     _Here.paused = []
-    _Here.turn.release()
+    _Here.fork_lock.release()
 
 
 def _in_child() -> None:
-    _Here.turn = threading.Lock()
+    _Here.fork_lock = threading.Lock()
     _Here.paused = []
     for bound in _all_bound():
         bound.in_child()

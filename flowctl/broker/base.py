@@ -4,9 +4,8 @@ Guarantees: a message is durable and in all its queues when `publish` returns; a
 delivery is redelivered, flagged, when its consumer is gone; a full queue refuses messages and never
 drops them; an unroutable message raises an error.
 
-The *prefetch* of a consumer is the most deliveries that it holds without acknowledging them. A
-message is *ready* while it waits in its queue. `README.md` beside this file describes the queues,
-replies and offers.
+As in RabbitMQ, a message counts as `ready` while it waits in its queue. `README.md` beside this
+file describes the queues, replies and offers.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Autoscaling: measures the load of processors and sets the concurrency of their policy.
 
 A policy computes the needed concurrency from the `Load`, and `autoscale` decides from the history
-how far to follow it. *Quiet* queues were empty at their last check (`QuietQueues`), and count as
-empty while their processor is idle. *Held calls* wait in the database, as for a limit.
+how far to follow the policy. The queues in `QuietQueues` count as empty while their processor is
+idle.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Calls the placement strategies and scaling policies of installed packages.
 
-Each runs in a separate process. If it fails, the default, which is the first built-in one, decides
-instead, and the fault is recorded in the database. A *run* is one pass of the planner or of
-autoscaling. If a run exceeds `BUDGET`, the next one skips the processors that had their turn.
+Each extension runs in a separate process. If an extension fails, the first built-in one decides
+instead, and the fault is recorded in the database. If one pass of the planner or of autoscaling
+exceeds `BUDGET`, the next pass skips the processors that were handled already.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ class Extensions:
         self._spent = 0.0
         self._called: set[Key] = set()
         self._skipped: set[Key] = set()
-        """Processors that had their turn in the preceding runs, which exceeded the budget."""
+        """Processors that were handled in the preceding runs, which exceeded the budget."""
 
     def begin(self, names: Mapping[Key, str]) -> None:
         """Begin a run in which processors use these extensions: start new ones, end unused ones."""

@@ -1,9 +1,9 @@
 """Monitors agents, cleans up after lost hosts, and records the health of processors.
 
-An agent without heartbeats is first *suspect* and gets no new work, then *lost*, and its work is
-placed elsewhere. One that sends heartbeats but cannot work, as without the broker, is *stalled*;
-after a grace period it is *cut off*, and its work moves to agents with room. A *retired* deployment
-is one that is to be removed.
+An agent without heartbeats first gets the status `suspect`, and no new work. Then the agent is
+lost, and its work is placed elsewhere. An agent that sends heartbeats but cannot work, for example
+without the broker, is stalled. After a grace period it counts as cut off, and its work moves to
+agents with room.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from schedulerd.policy import Policy
 
 log = logging.getLogger(__name__)
 
-Claim = TypeVar("Claim", Deployment, Worker)
+Row = TypeVar("Row", Deployment, Worker)
 AVOIDED_FOR = 300.0
 """Seconds for which no work is moved to an agent that was cut off: it would move back and forth."""
 
@@ -135,8 +135,8 @@ def write_health(control: Control, fleet: Fleet, unplaced: Iterable[Unplaced]) -
     return list(observed.values())
 
 
-def _group_by_processor(rows: Iterable[Claim]) -> dict[tuple[str, str], list[Claim]]:
-    groups: dict[tuple[str, str], list[Claim]] = defaultdict(list)
+def _group_by_processor(rows: Iterable[Row]) -> dict[tuple[str, str], list[Row]]:
+    groups: dict[tuple[str, str], list[Row]] = defaultdict(list)
     for row in rows:
         groups[row.network, row.processor].append(row)
     return groups

@@ -1,10 +1,7 @@
 """Publishes messages left in the outbox by crashed senders.
 
-It also returns calls with expired leases to their queues.
-
-The *outbox* is the table of messages that are committed, but not confirmed by the broker. A
-*repeat* is marked so that its receiver checks for duplicates. A *claim* holds the message of a long
-call in the database while its worker renews a lease (`flowctl/state/calls/call_owners.py`).
+Each message is marked as a repeat, so that the receiver checks for duplicates. This module also
+returns claimed calls to their queues when their leases have expired.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Declares all queues of the flows, and replaces those whose arguments have changed.
 
-A queue that exists with other arguments is *outdated* until `replace_queue` succeeds; its messages
-are *moved aside* meanwhile. *Quiet* queues are empty ones of processors without calls
-(`QuietQueues`); only a part of them is declared again in each period.
+A queue that exists with other arguments is recorded as `outdated` until `replace_queue` succeeds.
+Of the queues in `QuietQueues`, only some are declared again in each period.
 """
 
 from __future__ import annotations

@@ -154,11 +154,11 @@ class _JoinTimeouts:
             self._revision = model.revision
             self._sockets = [(-inf, socket) for socket in model.sockets if socket.spec.join.timeout]
         for index, (read_at, socket) in enumerate(self._sockets):
-            turn_ends_at = monotonic() + _TIMEOUTS_SHARE
+            share_ends_at = monotonic() + _TIMEOUTS_SHARE
             if read_at > monotonic():
                 continue
             until_next = 0.0
-            while not until_next and monotonic() < turn_ends_at:
+            while not until_next and monotonic() < share_ends_at:
                 until_next = unrun_calls.end_overdue_values(self._control, socket)
             self._sockets[index] = monotonic() + min(until_next, scaled(JOINS_INTERVAL)), socket
 

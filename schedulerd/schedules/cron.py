@@ -4,9 +4,9 @@ The database records what fired: each due time is written together with its mess
 transaction, checked against the leader's term. The message is published from the outbox.
 Due times that wait, for the previous run or as part of a backfill, are recorded without a message.
 
-A *fire* is the record of one due time. `catchup` first decides which of the times since the last
-check run at all (`_decide`). `overlap` then decides whether these are sent, wait or are skipped
-while an earlier run has not ended (`_plan`). A *backfill* makes up for past times.
+`catchup` first decides which of the due times since the last check run at all (`_decide`).
+`overlap` then decides whether these are sent, wait or are skipped while an earlier run has not
+ended (`_plan`).
 """
 
 from __future__ import annotations

@@ -138,7 +138,7 @@ class Rows(RuleBasedStateMachine):
 
     @rule(session=members, expected=st.integers(1, 9), turn=st.integers(0, 9))
     def claim(self, session: int, expected: int, turn: int) -> None:
-        claimed = self.do(lambda tx: rows.claim(tx, session, 1, expected, turn))
+        claimed = self.do(lambda tx: rows.reserve(tx, session, 1, expected, turn))
         ready = sum(len(shelf.ready) for shelf in self.shelves.values())
         assert len(claimed) == min(expected, ready)
         for one in claimed:

@@ -17,7 +17,7 @@ from unittest.mock import patch
 
 from agentd.local import shared_flow
 from agentd.local.shared_flow import SharedFlow
-from agentd.worker.commit import batches
+from agentd.worker.commit import commits
 from flowctl.base.config.settings import Settings
 from flowctl.errors import InvalidInput, RecipeError, Refused
 from flowctl.model.addresses import DEAD, QueueName
@@ -154,7 +154,7 @@ def _local_runtime(seed: int, kind: type[LocalRuntime] | None = None) -> Iterato
         runtime = (kind or LocalRuntime)(shared, layout)
         surroundings = functions.Surroundings(runtime.now, runtime.work, runtime.stall)
         stack.enter_context(patch.object(functions, "surroundings", surroundings))
-        stack.enter_context(patch.object(batches, "random", Random(f"jitter/{seed}")))
+        stack.enter_context(patch.object(commits, "random", Random(f"jitter/{seed}")))
         stack.callback(logging.disable, logging.root.manager.disable)
         logging.disable(logging.ERROR)
         yield runtime

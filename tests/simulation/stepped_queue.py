@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from agentd.local.local_queue import LocalQueue
-from agentd.worker.commit.batches import Commit
+from agentd.worker.commit.commits import Commit
 
 
 class SteppedQueue(LocalQueue):

@@ -1,8 +1,7 @@
 """A Celery application in an executor, and its tasks as those of sockets.
 
-`call` is the head of a CALL frame, and `setup` that of the SETUP frame (`wire.py`). A *request* is
-Celery's object for one attempt of a task, and the *tracer* is Celery's function that runs a task
-with its signals and callbacks. The socket `OTHER_TASKS` takes the tasks that have no socket.
+Each attempt gets a `Request` of Celery, and runs through Celery's tracer, the function that calls a
+task with its signals and callbacks. The socket `OTHER_TASKS` takes the tasks that have no socket.
 """
 
 from __future__ import annotations

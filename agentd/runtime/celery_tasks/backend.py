@@ -4,9 +4,8 @@ What Celery stores at the end of a task is committed with the outcome of the cal
 parts of chords. The commit that completes a chord sends `flowctl.chord`, which passes the results
 to the body.
 
-An *entry* is a row of this backend: the state of a task, a saved group, or a member of a chord.
-`flowctl/portable/celery/entries.py` describes them, and how their numbers show that a chord is
-complete: a finished part has the number -1.
+`flowctl/portable/celery/entries.py` describes the entries for tasks, groups and chords, and how
+their numbers show that a chord is complete.
 """
 
 from __future__ import annotations

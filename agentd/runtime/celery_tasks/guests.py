@@ -1,7 +1,7 @@
 """Connects every `Celery` object that uses flowctl, so that a running call can send with it.
 
-The class is patched, because the code may create objects at any time. A task of `django.tasks` is a
-*guest*: its executor has loaded no Celery application.
+The class is patched, because the code may create objects at any time. This also serves a task of
+`django.tasks`, whose executor has loaded no Celery application.
 """
 
 from __future__ import annotations

@@ -2,8 +2,7 @@
 
 No user sends these two tasks. `CHORD_TASK` follows the last part of a chord, and sends its body.
 `FAILURE_TASK` follows a call that ended without Celery, as by a crash or a cancellation, so that
-errbacks and signals still run. `backend.py` explains *entries*; the *report* of a call is added to
-the frame of its outcome.
+errbacks and signals still run. `call["report"]` is added to the frame of the outcome.
 """
 
 from __future__ import annotations

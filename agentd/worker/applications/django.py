@@ -1,7 +1,7 @@
 """A project with `django.tasks`, as its worker sees it.
 
-An *entry* is a row beside the record of a call. From entries, `get_result` reads the input of a
-task that has not run yet, and the exception of each failed attempt.
+From the entries of a call, `get_result` reads the input of a task that has not run yet, and the
+exception of each failed attempt.
 """
 
 from __future__ import annotations

@@ -1,12 +1,6 @@
 """A call that this worker holds, from its delivery to its acknowledgement.
 
-The README of agentd draws the states. Terms of the fields:
-
-- A *tag* in `tags` identifies a delivery for its acknowledgement. Its first number changes with the
-  connection to the broker. `keyed_tags` are unrelated: they are the tags of a run.
-- An *eager step* is the next step of a canvas, which the worker runs without publishing it.
-- A *held* call waits in the database for a limit, its turn or a debounce (`commit/held_calls.py`).
-- `flowctl/model/calls/tickets.py` defines *ticket* and *absence*.
+The README of agentd draws the states.
 """
 
 from __future__ import annotations
@@ -39,7 +33,7 @@ from flowctl.model.calls.values import BYTES, JSON, NULL, Value
 from flowctl.model.networks.nodes import CANVASES, ProcessorType
 from flowctl.portable.formats.references import ids_in
 
-DOUBTED_AFTER = 3
+SUSPECT_AFTER = 3
 """Redeliveries of a message after which its call is suspect."""
 
 
@@ -50,7 +44,7 @@ class CallState(StrEnum):
     JOINING = "joining"  # the committer stores its value in a join
     LOOKING_UP = "looking up"  # the committer checks whether it has ended or runs elsewhere
     STORING = "storing"  # the committer stores it as a held call
-    WAITING = "waiting"  # for its turn
+    WAITING = "waiting"  # for the rules that let it start
     SUSPECT = "suspect"  # its input is valid; it waits for a free executor
     COUNTING = "counting"  # the committer records its start: it is suspect, or starts once
     READY = "ready"  # its input is valid; any executor may take it
@@ -87,7 +81,7 @@ class ActiveCall(Struct):
     """One delivery that becomes one execution."""
 
     tags: list[tuple[int, int]]
-    """Its unacknowledged deliveries; an eager step begins with that of the step before it."""
+    """The tags of its unacknowledged deliveries; an eager step takes over the previous step's."""
     message: Message
     route: CallRoute
     received_at: datetime
@@ -308,12 +302,13 @@ class ActiveCall(Struct):
         After a lost connection it is the same delivery again, and replaces the old one. For an
         eager step it replaces the entry in the outbox, which somebody has published.
         """
+        generation = _generation(delivery.tag)
         if self.outbox_entry is not None and self.state is not CallState.CLAIMED:
             self.outbox_entry = None
-            valid = [tag for tag in self.take_tags() if tag[0] == delivery.tag[0]]
+            valid = [tag for tag in self.take_tags() if _generation(tag) == generation]
             self.tags += [*valid, delivery.tag]
             return False
-        if self.tags and self.tags[0][0] != delivery.tag[0]:
+        if self.tags and _generation(self.tags[0]) != generation:
             self.tags.clear()
             self.tags.append(delivery.tag)
             return False
@@ -349,6 +344,11 @@ class ActiveCall(Struct):
         return Value(json.encode(dict(zip(names, values, strict=True))), ARGUMENTS)
 
 
+def _generation(tag: tuple[int, int]) -> int:
+    """Return the number of a delivery tag that changes with the connection to the broker."""
+    return tag[0]
+
+
 def active_call_of(delivery: Delivery, route: CallRoute, received_at: datetime) -> ActiveCall:
     """Return the call for a delivery."""
     message = delivery.message
@@ -357,7 +357,7 @@ def active_call_of(delivery: Delivery, route: CallRoute, received_at: datetime) 
     call = ActiveCall([delivery.tag], message, route, received_at, input=message)
     call.redelivered = delivery.redelivered
     call.version = route.processor.network_version
-    call.suspect = delivery.deliveries > DOUBTED_AFTER
+    call.suspect = delivery.deliveries > SUSPECT_AFTER
     spec = route.socket.spec
     call.hides_input = spec.hide_input
     call.starts_once = spec.at_most_once

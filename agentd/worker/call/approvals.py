@@ -1,8 +1,8 @@
 """Calls of approvals: what is held and sent on arrival, and the outcome of a decision. Pure.
 
-A call passes its socket twice. First it is *held*: stored in the database, while a request goes
-over the plugs for requests. After the decision or the timeout, its message is delivered again and
-gets its outcome.
+A call passes its socket twice. The first time, the call is stored as a held call, and a request is
+sent over the plugs for requests. After the decision or the timeout, the message is delivered again
+and the call gets its outcome.
 """
 
 from __future__ import annotations

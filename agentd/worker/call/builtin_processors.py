@@ -44,18 +44,18 @@ class BuiltinProcessors:
         self._clock = clock
         self._tables: dict[str, bytes] = {}
 
-    def answer(self, item: ActiveCall, arguments: Sequence[Argument]) -> CallEnd | HeldCall | None:
+    def answer(self, call: ActiveCall, arguments: Sequence[Argument]) -> CallEnd | HeldCall | None:
         """Return the outcome of a call that needs no executor, how it awaits a person, or None."""
-        spec = item.route.socket.spec
-        type_ = item.route.processor.spec.type
-        if spec.schemas and (violations := _violations(item, arguments)):
+        spec = call.route.socket.spec
+        type_ = call.route.processor.spec.type
+        if spec.schemas and (violations := _violations(call, arguments)):
             return self._outcome(failure=input_checks.schema_failure(violations))
         if type_ is ProcessorType.APPROVAL:
-            return held_approval(item)
+            return held_approval(call)
         if type_ in CANVASES or type_ is ProcessorType.SCHEMA:
-            return self._outcome(result=item.input)
+            return self._outcome(result=call.input)
         if type_ is ProcessorType.GATE and not spec.task:
-            passed = self._outcome(result=item.input)
+            passed = self._outcome(result=call.input)
             passed.routes = [PASS]
             return passed
         if spec.inline is not None and spec.inline.kind is not InlineKind.URL:
@@ -80,23 +80,23 @@ class BuiltinProcessors:
         return self._tables[inline.text]
 
 
-def _violations(item: ActiveCall, arguments: Sequence[Argument]) -> list[Violation]:
+def _violations(call: ActiveCall, arguments: Sequence[Argument]) -> list[Violation]:
     try:
-        return input_checks.violations(item.route.socket.spec, _values(item, arguments))
+        return input_checks.violations(call.route.socket.spec, _values(call, arguments))
     except msgspec.DecodeError as error:
         return [Violation(path="", message=f"invalid JSON: {error}")]
 
 
-def _values(item: ActiveCall, arguments: Sequence[Argument]) -> Mapping[str, Any]:
+def _values(call: ActiveCall, arguments: Sequence[Argument]) -> Mapping[str, Any]:
     """Return the values of an input by argument name; the whole input has an empty name."""
-    assert not isinstance(item.fetched, Failure)
-    bodies = item.fetched or [part.body for part in item.input_parts()]
-    if item.parts:
-        pairs = zip(item.parts, bodies, strict=True)
+    assert not isinstance(call.fetched, Failure)
+    bodies = call.fetched or [part.body for part in call.input_parts()]
+    if call.parts:
+        pairs = zip(call.parts, bodies, strict=True)
         return {name: decoding.json_value(body) for (name, kind, _), body in pairs if kind == JSON}
     value = decoding.json_value(bodies[0])
     return input_checks.values_by_name(
-        item.route.socket.spec, arguments, value, is_named=item.named
+        call.route.socket.spec, arguments, value, is_named=call.named
     )
 
 

@@ -232,29 +232,29 @@ def _list(outputs: Sequence[Value]) -> Value:
     return Value(b"[" + b",".join(map(as_json, outputs)) + b"]")
 
 
-def bind(item: ActiveCall, arguments: Sequence[Argument]) -> None:
+def bind(call: ActiveCall, arguments: Sequence[Argument]) -> None:
     """Combine the bound values of a step with its input, by the parameters of the task.
 
     The input fills the first parameter without a value; if there is none it is dropped.
     """
-    if item.message.content_type != BOUND or item.input.content_type != BOUND:
+    if call.message.content_type != BOUND or call.input.content_type != BOUND:
         return
-    given = decoding.decode(item.input.body, _Bound)
+    given = decoding.decode(call.input.body, _Bound)
     names = [argument.name for argument in arguments if argument.kind in _FILLED]
     values = dict(zip(names, given.args, strict=False)) | given.named
     free = [name for name in names if name not in values]
     if free and not given.args:
         values[free[0]] = given.input
-    item.input = Value(msgspec.json.encode(values))
-    item.named = True
+    call.input = Value(msgspec.json.encode(values))
+    call.named = True
 
 
-def bound_input(item: ActiveCall, arguments: Sequence[Argument]) -> Value:
+def bound_input(call: ActiveCall, arguments: Sequence[Argument]) -> Value:
     """Return the whole input of a call as `bind` would make it."""
-    if item.input.content_type == BOUND:
-        item = copy(item)  # its own input waits for the parameters of the loaded task
-        bind(item, arguments)
-    return item.whole_input()
+    if call.input.content_type == BOUND:
+        call = copy(call)  # its own input waits for the parameters of the loaded task
+        bind(call, arguments)
+    return call.whole_input()
 
 
 _FILLED = ("POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD", "KEYWORD_ONLY")

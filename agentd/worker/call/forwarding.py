@@ -1,11 +1,10 @@
 """Completed joins and gathers whose last call sends other calls instead of running. Pure.
 
-`flowctl/model/calls/tickets.py` defines ticket, branch, fork, absence and surplus. A `Slot` is a
-stored value of a join or gather, and `sender` is the message that has completed it. There are three
-cases:
+A `Slot` is a stored value of a join or gather, and `sender` is the message that has completed the
+join or gather. There are three cases:
 
 - The list of a gather is only one argument of its function, and goes on to the socket's join.
-- A gather lacks a value that it needs. A *notice*, a message that only fails, is sent to it.
+- A gather lacks a value that it needs. It is sent a message that only fails.
 - The values of a fork are not exactly one call. For example, a fork leads to `a` through a
   generator of two values, and to `b` directly. That gives two *pairings*, (a1, b) and (a2, b). Each
   becomes a message, and the tickets of `b` are divided between them.

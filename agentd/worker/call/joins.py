@@ -7,10 +7,8 @@ an argument fills the one that no plug fills. Values with a ticket for the join 
 collected like those of a gather, and paired afterwards. The values are stored in the state
 database; the transaction that completes a join decides which call runs.
 
-`flowctl/model/calls/tickets.py` defines ticket, collector, fork and absence. An `Arrival` is what
-one message contributes, and a `Slot` is its stored value. In the mode `zip` each value is used
-once; in `latest` the newest value of each argument is used again. `route.waits` lists the plugs of
-a socket that waits for all.
+In the mode `zip`, each value is used once. In the mode `latest`, the newest value of each argument
+is used again.
 """
 
 from __future__ import annotations
@@ -53,101 +51,101 @@ from flowctl.model.networks.flow import Argument, JoinMode
 from flowctl.model.states import CallStatus
 
 
-def is_join(item: ActiveCall, arguments_of: Callable[[ActiveCall], Sequence[Argument]]) -> bool:
+def is_join(call: ActiveCall, arguments_of: Callable[[ActiveCall], Sequence[Argument]]) -> bool:
     """Return whether the call only contributes a value to a join.
 
     `arguments_of` returns those of its task.
     """
-    message = item.message
+    message = call.message
     if message.content_type == ABSENT:
-        return _own_ticket(item, arguments_of(item)) is not None
-    if item.route.inbound is None and is_gathered_value(message):
+        return _own_ticket(call, arguments_of(call)) is not None
+    if call.route.inbound is None and is_gathered_value(message):
         return True  # it fails there
-    if item.route.socket.spec.join.field:
+    if call.route.socket.spec.join.field:
         return message.content_type not in (ARGUMENTS, BOUND)  # complete arguments need no join
-    if item.route.inbound is None:
+    if call.route.inbound is None:
         return bool(message.argument)
-    return bool(_argument(item) or _gathers(item))
+    return bool(_argument(call) or _gathers(call))
 
 
-def is_gathered(item: ActiveCall) -> bool:
+def is_gathered(call: ActiveCall) -> bool:
     """Return whether the call has the values of a complete gather as input."""
-    return item.gathers is not None and bool(_gathers(item))
+    return call.gathers is not None and bool(_gathers(call))
 
 
-def _argument(item: ActiveCall) -> str:
-    plug = item.route.inbound
-    if plug is not None and item.route.waits:
+def _argument(call: ActiveCall) -> str:
+    plug = call.route.inbound
+    if plug is not None and call.route.waits:
         return plug.name
-    return plug.spec.argument if plug is not None else item.message.argument
+    return plug.spec.argument if plug is not None else call.message.argument
 
 
-def _gathers(item: ActiveCall) -> str:
-    plug = item.route.inbound
+def _gathers(call: ActiveCall) -> str:
+    plug = call.route.inbound
     return plug.spec.gather if plug is not None else ""
 
 
-def arrival(item: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
+def arrival(call: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
     """Return what the call contributes; `arguments` are those of the socket's task.
 
     Raises:
         Malformed: the call does not belong to what the plug gathers, there is no such argument, or
             the value lacks the field by which it is joined.
     """
-    if item.route.inbound is None and is_gathered_value(item.message):
+    if call.route.inbound is None and is_gathered_value(call.message):
         raise Malformed(
             "it is one value of a list, and no plug gathers that list into "
-            f"{item.route.socket.name}"
+            f"{call.route.socket.name}"
         )
-    if awaited := _own_ticket(item, arguments):
+    if awaited := _own_ticket(call, arguments):
         collector, tickets = awaited
-        return _collected_arrival(item, collector, tickets, arguments)
-    if gathers := _gathers(item):
+        return _collected_arrival(call, collector, tickets, arguments)
+    if gathers := _gathers(call):
         raise Malformed(
             f"the message does not descend from {gathers}, which this plug gathers"
             " (only values that it yields do)"
         )
-    argument = _argument(item)
-    message = item.message
-    rule = item.route.socket.spec.join
-    needed = item.route.waits or needs(arguments)
+    argument = _argument(call)
+    message = call.message
+    rule = call.route.socket.spec.join
+    needed = call.route.waits or needs(arguments)
     if rule.field and not argument:
-        argument = answered_argument(needed, item.route.plugged, item.route.linked)
+        argument = answered_argument(needed, call.route.plugged, call.route.linked)
     needed = needed or (argument,)
     together = tuple(message.together.split(",")) if message.together else ()
-    _check_names(item, together or (argument,), arguments)
+    _check_names(call, together or (argument,), arguments)
     is_whole = set(needed) <= set(together)
     key = message.run_id if rule.by_run or is_whole else ""
     field = ""
     if rule.field and not is_whole:
         field = join_field(rule.field, message, argument)
         key = field_key(field)
-    elif item.route.processor.spec.typed and not (
-        item.route.inbound or message.plug or item.route.waits
+    elif call.route.processor.spec.typed and not (
+        call.route.inbound or message.plug or call.route.waits
     ):
         _check_complete(needed, together or (argument,))
     is_latest = rule.mode is JoinMode.LATEST and not is_whole
     return Arrival(
-        slot=_slot(item, key, argument),
+        slot=_slot(call, key, argument),
         field=field,
-        call=waiting_record(item.route, message, received_at=item.received_at),
+        call=waiting_record(call.route, message, received_at=call.received_at),
         mode="latest" if is_latest else "zip",
-        absences=tuple(item.route.tickets(message).pass_on(message, ())) if is_latest else (),
+        absences=tuple(call.route.tickets(message).pass_on(message, ())) if is_latest else (),
         needs=tuple(dict.fromkeys(needed + together)) if is_whole else needed,
-        takes=() if item.route.waits else takes(arguments),
-        socket_id=item.route.socket.id,
+        takes=() if call.route.waits else takes(arguments),
+        socket_id=call.route.socket.id,
     )
 
 
-def _check_names(item: ActiveCall, names: Sequence[str], arguments: Sequence[Argument]) -> None:
+def _check_names(call: ActiveCall, names: Sequence[str], arguments: Sequence[Argument]) -> None:
     """Refuse unknown arguments, before they are joined with valid values.
 
     Raises:
         Malformed: there is no such argument.
     """
-    known = item.route.waits or takes(arguments)
+    known = call.route.waits or takes(arguments)
     if wrong := [name for name in names if known and name not in known]:
-        spec = item.route.socket.spec
+        spec = call.route.socket.spec
         raise Malformed(f'{spec.task or spec.name} has no argument "{wrong[0]}"')
 
 
@@ -157,71 +155,71 @@ def _check_complete(needed: Sequence[str], given: Sequence[str]) -> None:
         raise Malformed(f'missing argument "{missing[0]}"')
 
 
-def complete(item: ActiveCall, arrived: Arrival, slots: Sequence[Slot]) -> None:
+def complete(call: ActiveCall, arrived: Arrival, slots: Sequence[Slot]) -> None:
     """Give a call the input and tickets of its completed join's values, or set `forwarded`."""
-    route = item.route
+    route = call.route
     tickets = tickets_of_values(route.collectors, route.socket.name, route.queue, slots)
     if arrived.mode == "latest":
-        tickets = _of_last_value(item, tickets)
-    item.gathers = tickets.entries()
-    item.joined += tuple(_awaited_messages(item, slots))
+        tickets = _of_last_value(call, tickets)
+    call.gathers = tickets.entries()
+    call.joined += tuple(_awaited_messages(call, slots))
     values = [slot for slot in slots if slot.message.content_type != ABSENT]
     if arrived.mode != "latest":  # its values are used again, long after their own calls
-        _expire_with_first(item, [slot.message for slot in values])
+        _expire_with_first(call, [slot.message for slot in values])
     if arrived.is_fork:
-        item.forwarded = calls_of_fork(route, item.message, arrived, slots)
+        call.forwarded = calls_of_fork(route, call.message, arrived, slots)
         order = {name: place for place, name in enumerate(arrived.needs)}
         values.sort(key=lambda slot: order.get(slot.argument, len(order)))
-    elif _lacks_value(item, slots):
-        item.forwarded = incomplete_gather(route, item.message, tickets)
-    elif _gathers(item) and arrived.needs:
-        item.forwarded = gathered_argument(route, item.message, tickets, values)
-    if item.forwarded is None:
-        _set_input(item, values)
+    elif _lacks_value(call, slots):
+        call.forwarded = incomplete_gather(route, call.message, tickets)
+    elif _gathers(call) and arrived.needs:
+        call.forwarded = gathered_argument(route, call.message, tickets, values)
+    if call.forwarded is None:
+        _set_input(call, values)
 
 
-def _lacks_value(item: ActiveCall, slots: Sequence[Slot]) -> bool:
+def _lacks_value(call: ActiveCall, slots: Sequence[Slot]) -> bool:
     """Return whether a gather needs all values, and one of them has lost its way."""
-    plug = item.route.inbound
-    gather = item.route.collectors.by_name.get(plug.name) if plug else None
+    plug = call.route.inbound
+    gather = call.route.collectors.by_name.get(plug.name) if plug else None
     return gather is not None and needs_all(gather) and any(is_lost(slot.message) for slot in slots)
 
 
-def _expire_with_first(item: ActiveCall, values: Sequence[Message]) -> None:
+def _expire_with_first(call: ActiveCall, values: Sequence[Message]) -> None:
     """Let the call of a join expire when the first of its values does; dead letters do not."""
     if ends := [value.expires for value in values if value.expires and not value.reason]:
-        item.message = structs.replace(item.message, expires=min(ends))
+        call.message = structs.replace(call.message, expires=min(ends))
 
 
-def _of_last_value(item: ActiveCall, tickets: Tickets) -> Tickets:
+def _of_last_value(call: ActiveCall, tickets: Tickets) -> Tickets:
     """Return the tickets of a call of `latest`: its other values have returned theirs."""
     names = tickets.collectors.by_name
-    late = {name: late_ticket(names[name], item.message.id) for name in tickets.carried}
-    of_message = item.route.tickets(item.message)
+    late = {name: late_ticket(names[name], call.message.id) for name in tickets.carried}
+    of_message = call.route.tickets(call.message)
     return of_message.holding(late | of_message.carried)
 
 
-def _set_input(item: ActiveCall, slots: Sequence[Slot]) -> None:
-    waits = item.route.waits
+def _set_input(call: ActiveCall, slots: Sequence[Slot]) -> None:
+    waits = call.route.waits
     values = [
         (slot.argument, slot.message) for slot in slots if not waits or slot.argument in waits
     ]
-    item.named = not (waits or _gathers(item))
+    call.named = not (waits or _gathers(call))
     if any(value.content_type != JSON for _, value in values):
-        item.parts = tuple((name, value.content_type, len(value.body)) for name, value in values)
+        call.parts = tuple((name, value.content_type, len(value.body)) for name, value in values)
         body = b"".join(value.body for _, value in values)
-    elif item.named:
+    elif call.named:
         pairs = [msgspec.json.encode(name) + b":" + value.body for name, value in values]
         body = b"{" + b",".join(pairs) + b"}"
     else:
         body = b"[" + b",".join(value.body for _, value in values) + b"]"
-    item.input = Value(body)
+    call.input = Value(body)
 
 
-def _awaited_messages(item: ActiveCall, slots: Sequence[Slot]) -> Iterator[Message]:
+def _awaited_messages(call: ActiveCall, slots: Sequence[Slot]) -> Iterator[Message]:
     """Yield the other messages whose senders wait; of other runs only if a field matched them."""
-    last = item.message
-    is_matched = item.route.socket.spec.join.field
+    last = call.message
+    is_matched = call.route.socket.spec.join.field
     for message in (slot.message for slot in slots):
         is_related = is_matched or message.run_id == last.run_id
         if message.reply_to and message.id != last.id and is_related:
@@ -229,19 +227,19 @@ def _awaited_messages(item: ActiveCall, slots: Sequence[Slot]) -> Iterator[Messa
 
 
 def _own_ticket(
-    item: ActiveCall, arguments: Sequence[Argument]
+    call: ActiveCall, arguments: Sequence[Argument]
 ) -> tuple[Collector, Tickets] | None:
     """Return the gather or join that waits for the message, if any, and all of its tickets."""
-    route = item.route
-    if not (item.message.gathers and route.own_collectors):
+    route = call.route
+    if not (call.message.gathers and route.own_collectors):
         return None
-    if route.inbound and _gathers(item):
+    if route.inbound and _gathers(call):
         name = route.inbound.name
-    elif (route.inbound is None or _argument(item)) and _has_all_plugs(route, arguments):
+    elif (route.inbound is None or _argument(call)) and _has_all_plugs(route, arguments):
         name = route.socket.id
     else:
         return None
-    tickets = route.tickets(item.message)
+    tickets = route.tickets(call.message)
     return (route.collectors.by_name[name], tickets) if name in tickets.carried else None
 
 
@@ -276,11 +274,11 @@ def _collected_arrival(
     )
 
 
-def _slot(item: ActiveCall, key: str, argument: str) -> Slot:
-    route = item.route
+def _slot(call: ActiveCall, key: str, argument: str) -> Slot:
+    route = call.route
     return Slot(
         socket=queue_of(route.network, route.socket.name),
         key=key,
         argument=argument,
-        message=item.message,
+        message=call.message,
     )

@@ -2,10 +2,6 @@
 
 A call whose input lacks the field of a limit or of `fair` is in the partition without a name, with
 all others that lack it. It is not debounced: such values may have nothing in common.
-
-Such a call is *held*: it waits in the database until a worker takes it. Its *partition* is the
-value of the field that the rule names in `by`, such as a customer's ID. Its *place* is its row
-while it runs, which counts for the limit.
 """
 
 from __future__ import annotations

@@ -5,10 +5,8 @@ plugs; without error plugs of its network the message goes to the dead letters o
 the reason. A cancelled call sends nothing. Ids of outputs derive from the call, so repeating a
 commit sends the same ids.
 
-`flowctl/model/calls/tickets.py` defines ticket, collector and absence, and `failed_tickets.py`
-beside it what a failure does with them. `message.gathers` has the tickets of a message. Its
-*scatters* are positions among the values of a generator that no gather waits for yet; they are kept
-for one that is added later. A message with a `reason` is a dead letter.
+`message.gathers` has the tickets of a message. `flowctl/model/calls/failed_tickets.py` decides what
+happens to the tickets of a call that fails.
 """
 
 from __future__ import annotations
@@ -78,7 +76,7 @@ class CallOutput(Value, frozen=True):
 
     plug: str | None = None
     routes: list[str] | None = None
-    """Those that a stream has chosen; for other calls see `CallEnd.routes`."""
+    """The routes that a stream has chosen; for other calls see `CallEnd.routes`."""
 
 
 class CallEnd(msgspec.Struct):
@@ -118,7 +116,7 @@ class CallEnd(msgspec.Struct):
     reported_failure: Failure | None = None
     """The failure that the application has handled; if `failure` differs, `entries` are void."""
     is_stream: bool = False
-    """The outputs have left while the call ran."""
+    """The outputs were committed while the call ran."""
     version: int = 0
     """The version of the processor that decided the outcome."""
     emitted: Sequence[Event] = ()
@@ -152,9 +150,9 @@ class CallRoute:
     """The queues to which the function may send, by socket."""
     names: SocketNames = NO_NAMES
     priority: str = ""
-    """For messages that have none."""
+    """The priority of messages that have none."""
     rank: int = 1
-    """That of the priority for which its queue, or this part of it, is; see `rank_of`."""
+    """The `rank_of` the priority whose messages the queue contains."""
     has_lane: bool = False
     """Whether the calls of its socket have a separate prefetch."""
 
@@ -224,7 +222,7 @@ def route_outcome(
         if outcome.sends:
             add_sends(finished, route, message, outcome)
         if outcome.failure:
-            _note_dropped(finished, outcome, left=len(_leaving(outcome)))
+            _note_dropped(finished, outcome, committed=len(_sends_to_commit(outcome)))
         if finished.outgoing and (outcome.failure is None or outcome.sends or outcome.retry):
             for outgoing in finished.outgoing:
                 check_size(outgoing.message)
@@ -237,23 +235,23 @@ def route_outcome(
     outcome.retry = None
     outcome.is_requeued = False
     finished = _route(route, message, outcome, received_at, jitter)
-    _note_dropped(finished, outcome, left=0)
+    _note_dropped(finished, outcome, committed=0)
     return finished
 
 
-def _leaving(outcome: CallEnd) -> Sends:
-    """Return the sends that leave with an outcome."""
+def _sends_to_commit(outcome: CallEnd) -> Sends:
+    """Return the sends that are committed with an outcome."""
     if outcome.failure is None:
         return outcome.sends
     return tuple(send for send in outcome.sends if send.task_id)
 
 
-def _note_dropped(finished: Finished, outcome: CallEnd, *, left: int) -> None:
-    """Add the event for the sends of a failed attempt, of which so many have left."""
+def _note_dropped(finished: Finished, outcome: CallEnd, *, committed: int) -> None:
+    """Add the event for the sends of a failed attempt, except the `committed` ones."""
     assert outcome.failure is not None
     is_all_in_frame = any(not send.task_id for send in outcome.sends)
     others = NONE_COLLECTED if is_all_in_frame else outcome.collected
-    collected = Collected(len(outcome.sends) - left + others.number, others.is_exact)
+    collected = Collected(len(outcome.sends) - committed + others.number, others.is_exact)
     for dropped in collected.dropped(finished.call.attempt, reason_for_drop(outcome.failure)):
         finished.events += (dropped.event(finished.call, outcome.finished_at),)
 
@@ -283,7 +281,7 @@ def _route(
 
 def add_sends(finished: Finished, route: CallRoute, message: Message, outcome: CallEnd) -> None:
     """Add the calls that the function sent to a commit; raises NoTarget."""
-    sends = _leaving(outcome)
+    sends = _sends_to_commit(outcome)
     calls = sent_calls(
         message, sends, route.network, route.queues, outcome.finished_at, names=route.names
     )
@@ -317,7 +315,7 @@ def skip(route: CallRoute, message: Message, at: datetime) -> Finished:
     if failure := noticed_failure(message):
         finished = reject(route, message, failure, at)
         # Only a retry of the missing value can repair it.
-        finished.outgoing = tuple(sent for sent in finished.outgoing if not sent.message.reason)
+        finished.outgoing = tuple(sent for sent in finished.outgoing if not _is_dead_letter(sent))
         return finished
     tickets = route.tickets(message).without(route.own_collectors)
     finished = forward(route, message, tickets.pass_on(message, (), reason=reason_of(message)), at)
@@ -327,14 +325,18 @@ def skip(route: CallRoute, message: Message, at: datetime) -> Finished:
     return finished
 
 
+def _is_dead_letter(outgoing: Outgoing) -> bool:
+    return bool(outgoing.message.reason)
+
+
 def forward(
     route: CallRoute, message: Message, outgoing: Sequence[Outgoing], at: datetime
 ) -> Finished:
     """Return the commit of a call that only sends absences, or inputs of its socket's calls."""
     if any(sent.message.content_type != ABSENT for sent in outgoing):
-        call = _call(route, message, CallStatus.JOINED, at, None, outputs=len(outgoing))
+        call = _record(route, message, CallStatus.JOINED, at, None, outputs=len(outgoing))
     else:
-        call = _call(route, message, CallStatus.CANCELLED, at, None, outputs=len(outgoing))
+        call = _record(route, message, CallStatus.CANCELLED, at, None, outputs=len(outgoing))
         call = msgspec.structs.replace(call, failure=SKIPPED)
     return Finished(call=call, outgoing=tuple(outgoing))
 
@@ -344,7 +346,7 @@ def _route_success(
 ) -> Finished:
     has_outputs = (route.outbound or message.gathers) and not outcome.is_stream
     sent = _outputs(route, message, outcome) if has_outputs else []
-    call = _call(route, message, CallStatus.FINISHED, received_at, outcome, outputs=len(sent))
+    call = _record(route, message, CallStatus.FINISHED, received_at, outcome, outputs=len(sent))
     return Finished(
         call=call,
         result=outcome.result,
@@ -365,10 +367,10 @@ def _outputs(route: CallRoute, message: Message, outcome: CallEnd) -> list[Outgo
     plugs = _plugs_for(route, outcome)
     if not route.collectors.by_name:
         scatters = message.gathers if outcome.gathers is None else outcome.gathers
-        by_output = _send(route, message, plugs, outputs, outcome, scatters)
+        by_output = _messages_by_output(route, message, plugs, outputs, outcome, scatters)
         return [sent for messages in by_output for sent in messages]
     tickets = route.tickets(message, outcome.gathers)
-    by_output = _send(route, message, plugs, outputs, outcome, tickets.scatters)
+    by_output = _messages_by_output(route, message, plugs, outputs, outcome, tickets.scatters)
     if not outcome.scatter:
         return send_once(tickets, message, [sent for messages in by_output for sent in messages])
     chosen = [plug for plug in plugs if accepts(plug, CallOutput(b""), outcome.routes)]
@@ -399,7 +401,7 @@ def _plugs_for(route: CallRoute, outcome: CallEnd) -> list[Plug]:
     return [plug for plug in route.outbound if plug.spec.kind is kind]
 
 
-def _send(
+def _messages_by_output(
     route: CallRoute,
     message: Message,
     plugs: Sequence[Plug],
@@ -407,19 +409,23 @@ def _send(
     outcome: CallEnd,
     scatters: tuple[Gather, ...],
 ) -> list[list[Outgoing]]:
-    """Return the messages for each output, without tickets."""
+    """Return the messages for each output, without tickets.
+
+    `scatters` are the positions of the call among the values of earlier generators. No gather waits
+    for these values yet; the positions are kept for a gather that is added later.
+    """
     sent: list[list[Outgoing]] = [[] for _ in outputs]
     source = route.socket
-    numbers = [
+    indexes_by_plug = [
         [n for n, output in enumerate(outputs) if accepts(plug, output, outcome.routes)]
         for plug in plugs
     ]
     # A gather that is added later would take one of several messages for the whole position.
-    if scatters and sum(map(len, numbers)) > 1:
+    if scatters and sum(map(len, indexes_by_plug)) > 1:
         scatters = ()
-    has_positions = outcome.scatter and not route.collectors.gathers_of(source.id)
-    has_positions = has_positions and sum(map(bool, numbers)) == 1
-    for plug, accepted in zip(plugs, numbers, strict=True):
+    is_ungathered = outcome.scatter and not route.collectors.gathers_of(source.id)
+    has_positions = is_ungathered and sum(map(bool, indexes_by_plug)) == 1
+    for plug, accepted in zip(plugs, indexes_by_plug, strict=True):
         for index, number in enumerate(accepted):
             gathers = scatters
             if has_positions:
@@ -457,17 +463,21 @@ def _unfinished_tickets(route: CallRoute, message: Message, outcome: CallEnd) ->
 def _route_retry(
     route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime, delay: float
 ) -> Finished:
-    call = _call(route, message, CallStatus.RETRYING, received_at, outcome)
-    again = msgspec.structs.replace(message, attempt=message.attempt + 1, again=False, resent=False)
-    if route.inbound and again.expires:  # the `ttl` of its plug, which begins again
-        again = msgspec.structs.replace(again, expires=None)
+    call = _record(route, message, CallStatus.RETRYING, received_at, outcome)
+    next_message = msgspec.structs.replace(
+        message, attempt=message.attempt + 1, again=False, resent=False
+    )
+    if route.inbound and next_message.expires:  # the `ttl` of its plug, which begins again
+        next_message = msgspec.structs.replace(next_message, expires=None)
     queue = route.queue
     if outcome.retry:
-        queue, again = next_input(again, outcome.retry, route.network, route.queues, route.names)
+        queue, next_message = next_input(
+            next_message, outcome.retry, route.network, route.queues, route.names
+        )
     note = f"attempt {message.attempt}: {_summary(outcome.failure)}; retry in {delay:.1f} s"
     return Finished(
         call=call,
-        outgoing=(Outgoing(queue=queue, message=again, delay=delay),),
+        outgoing=(Outgoing(queue=queue, message=next_message, delay=delay),),
         events=(call_event(call, "retried", note, outcome.finished_at),),
     )
 
@@ -508,14 +518,15 @@ def _route_failure(
     tickets = _unfinished_tickets(route, message, outcome)
     plugs = [plug for plug in route.outbound if plug.spec.kind is PlugKind.ERROR]
     # Plugs of other networks report failures, but do not take the messages from the dead letters.
-    is_dead = all(plug.network != route.network for plug in plugs)
-    is_dead |= failure.reason == EXPIRED.type  # as after a `ttl`
+    is_unhandled = all(plug.network != route.network for plug in plugs)
+    has_expired = failure.reason == EXPIRED.type  # as after a `ttl`
     report = with_whole_input(failure, given) if plugs else None
     # Without a record of its whole input, only its message can repeat the call.
-    is_dead |= is_hidden or report is None or (outcome.input is None and is_part(route, message))
-    is_dead &= not failure.is_expected
+    is_partial = outcome.input is None and is_partial_input(route, message)
+    lacks_input = is_hidden or report is None or is_partial
+    needs_dead_letter = (is_unhandled or has_expired or lacks_input) and not failure.is_expected
     # Such a call can be retried and fail again, and each report needs a separate ID.
-    may_return = is_dead or tickets.carried or outcome.is_stream
+    may_return = needs_dead_letter or tickets.carried or outcome.is_stream
     number = int(outcome.finished_at.timestamp() * 1e6) if may_return else 0
     document = Value(msgspec.json.encode(report or failure))
     scatters = tickets.scatters if len(plugs) == 1 and not outcome.is_stream else ()
@@ -527,15 +538,15 @@ def _route_failure(
         )
         for plug in plugs
     ]
-    call = _call(route, message, CallStatus.FAILED, received_at, outcome)
+    call = _record(route, message, CallStatus.FAILED, received_at, outcome)
     after = after_failure(tickets, message, call, reports)
     call = msgspec.structs.replace(call, failure=failure, outputs=after.outputs)
     sent = after.outgoing
-    if is_dead or after.is_awaited:
+    if needs_dead_letter or after.is_awaited:
         letter = _with_joined_tickets(route, message, outcome.gathers)
-        if not is_part(route, message):
+        if not is_partial_input(route, message):
             letter = after.for_retry(letter)
-        sent.append(_dead(dead_queue(route.socket.queue), route.queue, letter, failure))
+        sent.append(_dead_letter(dead_queue(route.socket.queue), route.queue, letter, failure))
     event = call_event(call, "failed", _summary(failure), outcome.finished_at)
     return Finished(
         call=call,
@@ -556,7 +567,7 @@ def _with_joined_tickets(
     return msgspec.structs.replace(message, gathers=(*joined, *of_socket))
 
 
-def is_part(route: CallRoute, message: Message) -> bool:
+def is_partial_input(route: CallRoute, message: Message) -> bool:
     """Return whether a message has only a part of an input: a value for a join or gather."""
     return bool(message.argument or (route.inbound and (route.waits or route.inbound.spec.gather)))
 
@@ -566,7 +577,7 @@ def _route_cancellation(
 ) -> Finished:
     """Close a cancelled call: nothing is sent to error plugs or dead letters."""
     assert outcome.failure is not None
-    call = _call(route, message, CallStatus.CANCELLED, received_at, outcome)
+    call = _record(route, message, CallStatus.CANCELLED, received_at, outcome)
     tickets = _unfinished_tickets(route, message, outcome)
     # In a cancelled run, each further absence would be cancelled, too.
     if message.content_type == ABSENT and outcome.gathers is None:
@@ -596,7 +607,7 @@ def _route_rejection(
     return finished
 
 
-def _dead(queue: QueueName, origin: str, message: Message, failure: Failure) -> Outgoing:
+def _dead_letter(queue: QueueName, origin: str, message: Message, failure: Failure) -> Outgoing:
     reason = _summary(failure)[:500]
     return Outgoing(
         queue=queue,
@@ -613,7 +624,7 @@ def _dead(queue: QueueName, origin: str, message: Message, failure: Failure) -> 
     )
 
 
-def _call(
+def _record(
     route: CallRoute,
     message: Message,
     status: CallStatus,
@@ -649,13 +660,13 @@ def running_record(
     version: int = 0,
 ) -> Call:
     """Return the record of a running call."""
-    call = _call(route, message, CallStatus.RUNNING, received_at, None)
+    call = _record(route, message, CallStatus.RUNNING, received_at, None)
     return msgspec.structs.replace(call, started_at=started_at, finished_at=None, version=version)
 
 
 def waiting_record(route: CallRoute, message: Message, *, received_at: datetime) -> Call:
     """Return the record of a call whose value waits for its join."""
-    call = _call(route, message, CallStatus.WAITING, received_at, None)
+    call = _record(route, message, CallStatus.WAITING, received_at, None)
     return msgspec.structs.replace(call, finished_at=None)
 
 

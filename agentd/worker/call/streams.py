@@ -1,12 +1,14 @@
 """Streams: calls whose yielded values are committed and sent while the generator runs. Pure.
 
-A value has *left* when it is committed. It is identified by its position, and so are its messages
-and its index in a gather.
+A value is identified by its position in the stream. The IDs of its messages and its index in a
+gather derive from that position.
 
-- After a crash the generator starts again. If three values have left, the new attempt drops its
-  first three, and continues only if their checksum is the same; otherwise it has *diverged*.
-- An executor sends values in *portions*, and needs a *credit* for each. It gets one back for each
-  portion that has left, so a fast generator waits instead of filling the worker's memory.
+After a crash, the generator starts again. If three values were committed, the new attempt drops its
+first three values. If these have another checksum, the call fails as `diverged`.
+
+An executor sends values in portions, and spends one credit on each portion. The worker returns the
+credit when the portion is committed, so a fast generator waits instead of filling the worker's
+memory.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """Stores calls that arrive at approvals, or ends them by their decisions; also in local runs.
 
-A call arrives twice. The first time it is *held*: stored until a person decides or its time is
-over. Its message is then *released*, that is, delivered again, and finds the decision.
+`call/approvals.py` computes what is stored and sent.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from msgspec import structs
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.approvals import outcome_of, request_of
-from agentd.worker.commit.batches import Commit, commit_of
+from agentd.worker.commit.commits import Commit, commit_of
 from flowctl.base.text.approval_links import hide_links_in_body
 from flowctl.model.calls.approvals import ApprovalRequest
 from flowctl.model.calls.held_calls import HeldCall

@@ -7,11 +7,8 @@ outcomes are committed meanwhile.
 A crash between any two steps leaves deliveries unacknowledged. When they are redelivered, their
 calls are found finished and only the committed outputs are published again, under the same ids.
 
-Committed messages stay in the table `outbox` until they are *marked as sent*. A *lease* in the
-database keeps other workers from running a call (`duplicates.py`), and a *claim* also stores the
-message of a long one (`long_calls.py`). `held_calls.py` explains *held* calls, and the README of
-agentd *eager steps*. Most public methods only queue a job; the thread runs the jobs of a round in
-the order of `handlers`.
+Most public methods only queue a job. The thread takes all waiting jobs as one round, and runs them
+in the order of `_handlers`. A new kind of job needs a handler in that list.
 """
 
 from __future__ import annotations
@@ -31,7 +28,7 @@ from msgspec import structs
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.joins import complete
 from agentd.worker.commit.approvals import store_approvals
-from agentd.worker.commit.batches import Commit, CommitterCallbacks, unrun_commits
+from agentd.worker.commit.commits import Commit, CommitterCallbacks, unrun_commits
 from agentd.worker.commit.cyclic_waits import CHECK_INTERVAL, find_cyclic
 from agentd.worker.commit.duplicates import Duplicates
 from agentd.worker.commit.held_calls import HeldCallFeed
@@ -81,7 +78,7 @@ _FEED_PAUSE = 0.5
 _COUNT_SECONDS = 2.0
 _acks_later = attrgetter("acks_later")
 _is_leased = attrgetter("is_leased")
-_item = attrgetter("item")
+_call_of_commit = attrgetter("call")
 TIMERS_STOP = 1.0
 """Seconds that a stop waits for timers that are being published; the scheduler sends the rest."""
 
@@ -101,7 +98,7 @@ class Committer:
             control,
             self._acknowledge,
             callbacks.on_error,
-            callbacks.full,
+            callbacks.on_full_queues,
             self._on_diverted,
             callbacks.late_queues,
         )
@@ -110,7 +107,7 @@ class Committer:
         self._held = HeldCallFeed(
             control, worker, callbacks.run_taken, callbacks.set_intake, self._count_unread
         )
-        self.queue_watch = QueueWatch(control, callbacks.resume, callbacks.hold)
+        self.queue_watch = QueueWatch(control, callbacks.resume_stream, callbacks.on_long_queues)
         self._queue = WorkQueue(control.clock, self._handlers())
         self.tags: list[TagRow] = []
         """Tags that are written at the start of the next round.
@@ -133,17 +130,17 @@ class Committer:
             self._duplicates.release,
             self._duplicates.lease,
             self._look_up,
-            self._arrive,
+            self._store_arrivals,
             self._hold,
             self._held.set_unread,
-            self._start,
+            self._record_starts,
             self._count_ready,
             self._record_running,
             self._claim,
             self._add_events,
             self._report_reused_keys,
             self._report_cancelled_keys,
-            self._end_late,
+            self._release_senders,
             self._divert_cyclic,
             self._store_diverted,
         )
@@ -164,7 +161,7 @@ class Committer:
         self._timers.stop(min(TIMERS_STOP, max(0.0, deadline - self._control.clock.monotonic())))
 
     @property
-    def is_behind(self) -> bool:
+    def has_unwritten_events(self) -> bool:
         """Whether events emitted earlier are still waiting to be written."""
         return self._queue.has_jobs(self._add_events)
 
@@ -196,9 +193,9 @@ class Committer:
         """
         self._queue.add_outcomes(commits, linger)
 
-    def stream(self, item: ActiveCall) -> None:
+    def stream(self, call: ActiveCall) -> None:
         """Record and send the values that this call has yielded."""
-        self._queue.add(self._commit_values, [item])
+        self._queue.add(self._commit_values, [call])
 
     def request(self, request: CallRequest) -> None:
         """Answer the request of a running call, before its outcome is recorded."""
@@ -208,9 +205,9 @@ class Committer:
         """Call `tick` now, because something changed."""
         self._queue.wake()
 
-    def look(self, items: Sequence[ActiveCall]) -> None:
+    def look_up(self, calls: Sequence[ActiveCall]) -> None:
         """Check whether these calls have ended, or run in another worker."""
-        self._queue.add(self._look_up, items)
+        self._queue.add(self._look_up, calls)
 
     def report_reused_keys(self, calls: Sequence[ActiveCall]) -> None:
         """Report that these calls have got a message with their key and other arguments."""
@@ -220,58 +217,58 @@ class Committer:
         """Report those messages that were sent with a key after their calls were cancelled."""
         self._queue.add(self._report_cancelled_keys, dropped)
 
-    def lease(self, items: Iterable[ActiveCall]) -> None:
+    def lease(self, calls: Iterable[ActiveCall]) -> None:
         """Keep other workers from running these calls if their messages are redelivered."""
-        self._queue.add(self._duplicates.lease, [call.message.id for call in items])
+        self._queue.add(self._duplicates.lease, [call.message.id for call in calls])
 
-    def lease_waiting(self, items: Iterable[ActiveCall]) -> None:
+    def lease_waiting(self, calls: Iterable[ActiveCall]) -> None:
         """Keep other workers from running copies of these calls, which may yet be given up."""
-        self._queue.add(self._duplicates.lease_waiting, [call.message.id for call in items])
+        self._queue.add(self._duplicates.lease_waiting, [call.message.id for call in calls])
 
-    def give_up(self, items: Sequence[ActiveCall]) -> None:
+    def give_up(self, calls: Sequence[ActiveCall]) -> None:
         """Let other workers run these calls, which were not started."""
-        counted = [call for call in items if call.start_token]
+        counted = [call for call in calls if call.start_token]
         for call in counted:
             call.is_given_up = True
         self._queue.add(self._withdraw_starts, counted)
-        self._queue.add(self._duplicates.release, [call.message.id for call in items])
-        self.give_back([call.place for call in items if call.place])
-        if steps := [step.as_repeat() for step in _outbox_entries(items)]:
+        self._queue.add(self._duplicates.release, [call.message.id for call in calls])
+        self.give_back([call.place for call in calls if call.place])
+        if steps := [step.as_repeat() for step in _outbox_entries(calls)]:
             self._outputs.publish([OutputBatch([], steps)])
 
     def give_back(self, places: Sequence[LimitPlace]) -> None:
         """Let any worker take these held calls again, which were not started."""
         self._queue.add(self._held.give_back, places)
 
-    def arrive(self, arrivals: Sequence[tuple[ActiveCall, Arrival]]) -> None:
+    def store_arrivals(self, arrivals: Sequence[tuple[ActiveCall, Arrival]]) -> None:
         """Store these values of joins, and run the calls that they complete."""
-        self._queue.add(self._arrive, arrivals)
+        self._queue.add(self._store_arrivals, arrivals)
 
     def hold(self, holds: Sequence[tuple[ActiveCall, HeldCall]]) -> None:
         """Store these calls in the database, and acknowledge them."""
         self._queue.add(self._hold, holds)
 
-    def count_starts(self, items: Sequence[ActiveCall]) -> None:
+    def count_starts(self, calls: Sequence[ActiveCall]) -> None:
         """Record the starts of these calls, and run them."""
-        for call in items:
+        for call in calls:
             if call.starts_once:
                 call.start_token = new_id()
-        self._queue.add(self._start, items)
+        self._queue.add(self._record_starts, calls)
 
     def count_ready(self, queues: Sequence[QueueName]) -> None:
         """Report which of these queues have ready messages, after the pending look-ups."""
         self._queue.add(self._count_ready, queues)
 
-    def begin(
+    def record_running(
         self,
-        calls: Sequence[Call],
+        records: Sequence[Call],
         claims: Sequence[tuple[ActiveCall, Claim]] = (),
         emitted: Sequence[Event] = (),
         inputs: Mapping[CallId, StoredInput] | None = None,
     ) -> None:
-        """Record that these calls run and what they emitted, and hold the long ones by a lease."""
+        """Record that these calls run and what they emitted, and claim the long calls."""
         known = inputs or {}
-        self._queue.add(self._record_running, [(call, known.get(call.id)) for call in calls])
+        self._queue.add(self._record_running, [(call, known.get(call.id)) for call in records])
         self._queue.add(self._claim, claims)
         self._queue.add(self._add_events, emitted)
 
@@ -279,15 +276,15 @@ class Committer:
         while (work := self._queue.take(self._held.due)) is not None:
             if self.tags:
                 self._retry(self._write_tags)
-            for handler, items in work.jobs:
-                self._retry(partial(handler, items))
+            for handler, arguments in work.jobs:
+                self._retry(partial(handler, arguments))
             if work.outcomes:
                 self._commit(work.outcomes, work.sent)
             elif work.sent:
                 self._retry(partial(self._mark_sent, work.sent))
             self._tick()
             if self._held.due < inf:
-                self._feed()
+                self._take_held_calls()
         self._retry(self._duplicates.close)
         self._retry(self._held.close)
 
@@ -296,7 +293,7 @@ class Committer:
         record_tags(self._control, rows)
         del self.tags[: len(rows)]
 
-    def _feed(self) -> None:
+    def _take_held_calls(self) -> None:
         now = self._control.clock.monotonic()
         if now < self._held.due:
             return
@@ -315,18 +312,18 @@ class Committer:
         """Run the periodic work; under load a round takes much less than a tick."""
         if self._control.clock.monotonic() >= self._queue.tick_due and not self._stopping.is_set():
             # Set first: a wake-up from now on is for a change that this tick may have missed.
-            self._queue.tick_due = self._control.clock.monotonic() + self._callbacks.pace()
+            self._queue.tick_due = self._control.clock.monotonic() + self._callbacks.tick_interval()
             self._callbacks.tick()
             self._timers.set_resting(is_resting=self._callbacks.is_resting())
-            self._lease_late()
+            self._lease_blocked_senders()
             if accepted := self._outputs.take_accepted():
                 self._queue.add_sent(accepted)
 
-    def _lease_late(self) -> None:
+    def _lease_blocked_senders(self) -> None:
         """Lease the calls whose outputs wait for full queues."""
         late = self._outputs.late()
         try:
-            self._duplicates.lease(call.message.id for batch in late for call in batch.items)
+            self._duplicates.lease(call.message.id for batch in late for call in batch.calls)
         except Unavailable as error:
             self._set_error(str(error))
             return
@@ -351,79 +348,81 @@ class Committer:
 
     def _commit(self, commits: list[Commit], sent: list[Outgoing]) -> None:
         reach("worker.executed")
-        sent = [*sent, *_outbox_entries(map(_item, commits))]
+        sent = [*sent, *_outbox_entries(map(_call_of_commit, commits))]
         began = self._control.clock.monotonic()
         committed = self._retry(partial(self._record, commits, sent))
         if committed is None:
             return
-        took = began, self._control.clock.monotonic()
+        commit_times = began, self._control.clock.monotonic()
         reach("worker.committed")
         self._end_leases(commits)
         # Only a recorded call does not run again if its message is redelivered.
-        won = []
-        lost = []
+        recorded_here = []
+        recorded_elsewhere = []
         outcomes = []
         are_awaited = True
         for commit in commits:
-            call = commit.item
+            call = commit.call
             finished = commit.finished
             if finished.record and finished.call.id not in committed.won:
-                lost.append(call)
+                recorded_elsewhere.append(call)
                 continue
-            won.append(commit)
+            recorded_here.append(commit)
             if is_awaited := call.is_awaited:
-                outcomes += replies_of(call, finished, took)
+                outcomes += replies_of(call, finished, commit_times)
             are_awaited &= is_awaited and finished.record
-        batches = self._batches_of(won, committed.next_steps, acks_later=are_awaited)
+        batches = self._batches_of(recorded_here, committed.next_steps, acks_later=are_awaited)
         self._reply([*outcomes, *committed.answers])
         self._outputs.publish(batches)
-        if lost:
+        if recorded_elsewhere:
             # Another worker recorded these first, or runs a later attempt: it sends the outputs.
-            self._reply(replies_from_record(lost))
-            self._publish_each(lost, {})
+            self._reply(replies_from_record(recorded_elsewhere))
+            self._publish_each(recorded_elsewhere, {})
 
     def _batches_of(
         self,
-        won: Sequence[Commit],
+        recorded_here: Sequence[Commit],
         next_steps: Mapping[CallId, Sequence[Outgoing]],
         *,
         acks_later: bool,
     ) -> list[OutputBatch]:
         """Return a batch for each call that sends, and one for all others; run an eager step."""
-        silent = OutputBatch([], [], acks_later)
-        batches = [silent]
-        for commit in won:
-            call = commit.item
+        without_outputs = OutputBatch([], [], acks_later)
+        batches = [without_outputs]
+        for commit in recorded_here:
+            call = commit.call
             finished = commit.finished
             steps = next_steps.get(finished.call.id, ())
             if not (finished.outgoing or steps or call.stream):
-                silent.items.append(call)
+                without_outputs.calls.append(call)
                 continue
             outgoing = self._without_timers(finished.outgoing)
-            is_single = len(won) == len(steps) == 1 and not outgoing and steps[0].message.canvas
-            if not (is_single and self._callbacks.run_step(call, steps[0])):
+            may_be_eager = (
+                len(recorded_here) == len(steps) == 1 and not outgoing and steps[0].message.canvas
+            )
+            if not (may_be_eager and self._callbacks.run_step(call, steps[0])):
                 outgoing += self._without_timers(steps)
             batches.append(OutputBatch([call], outgoing, acks_later))
-        return batches if silent.items else batches[1:]
+        return batches if without_outputs.calls else batches[1:]
 
     def _end_leases(self, commits: list[Commit]) -> None:
         if self._held.has_taken:
-            self._held.forget(commit.item.place for commit in commits)
+            self._held.forget(commit.call.place for commit in commits)
         if self._duplicates.has_leases:
-            self._retry(lambda: self._duplicates.release(c.item.message.id for c in commits))
+            self._retry(lambda: self._duplicates.release(c.call.message.id for c in commits))
 
     def _record(self, commits: list[Commit], sent: list[Outgoing]) -> Committed:
         if streams := stream_commits(self._control, commits):
-            self._commit_values([commit.item for commit in streams])
+            self._commit_values([commit.call for commit in streams])
             for commit in streams:
                 end_stream(self._control, self._callbacks.assignment(), commit)
         return record(self._control, commits, sent)
 
-    def _commit_values(self, items: list[ActiveCall]) -> None:
+    def _commit_values(self, calls: list[ActiveCall]) -> None:
         assignment = self._callbacks.assignment()
         sent = self._queue.take_sent()
         try:
-            done = commit_values(self._control, assignment, items, sent)
+            done = commit_values(self._control, assignment, calls, sent)
         except Unavailable:
             self._queue.add_sent(sent)
             raise
@@ -462,7 +461,7 @@ class Committer:
         check_keys(self._control, verdict.run, verdict.ended)
         self._held.end(verdict.ended)
         refuse_started(self._control, verdict.run)
-        self._run_unless_fatal(verdict.run)
+        self._run_unless_crash_loop(verdict.run)
         self._reply(replies_from_record(verdict.ended))
         if verdict.ended:
             self._publish_each(verdict.ended, verdict.unsent)
@@ -483,7 +482,7 @@ class Committer:
         self._timers.expect(copy.delay for copy in copies)
         self._acknowledge([batch])
 
-    def _arrive(self, arrivals: list[tuple[ActiveCall, Arrival]]) -> None:
+    def _store_arrivals(self, arrivals: list[tuple[ActiveCall, Arrival]]) -> None:
         joins = self._control.store.traffic.joins
         arrived = joins.arrive([arrival for _, arrival in arrivals])
         continuations = joins.continuations(new for _, new in arrivals if not arrived[new.call.id])
@@ -502,8 +501,8 @@ class Committer:
             self._acknowledge([OutputBatch(stored, [])])
         if continuations:  # after the acknowledgement: they may have to wait for room in its queue
             self._outputs.publish([OutputBatch([], continuations)])
-        self._run_unless_fatal([call for call in ready if not _is_doubted(call)])
-        self._look_up([call for call in ready if _is_doubted(call)])
+        self._run_unless_crash_loop([call for call in ready if not _needs_look_up(call)])
+        self._look_up([call for call in ready if _needs_look_up(call)])
 
     def _hold(self, holds: list[tuple[ActiveCall, HeldCall]]) -> None:
         record_keyed_tags(self._control, (call for call, _ in holds))
@@ -514,7 +513,7 @@ class Committer:
         approvals = [hold for hold in holds if hold[1].reason is HoldReason.APPROVAL]
         held, decided = store_approvals(self._control, approvals) if approvals else ([], [])
         reach("worker.held")
-        ended = {id(commit.item) for commit in decided}
+        ended = {id(commit.call) for commit in decided}
         calls = [call for call, _ in holds if id(call) not in ended]
         self._mark_sent(_outbox_entries(calls))
         self._duplicates.release(call.message.id for call in calls)
@@ -530,14 +529,14 @@ class Committer:
             self.commit(decided)
 
     def _count_ready(self, queues: list[QueueName]) -> None:
-        self._callbacks.counted(self._filled(queues))
+        self._callbacks.on_counted(self._with_ready_messages(queues))
 
     def _count_unread(self, queues: list[QueueName]) -> None:
         self._callbacks.post(
-            partial(self._queue.add, self._held.set_unread, [self._filled(queues)])
+            partial(self._queue.add, self._held.set_unread, [self._with_ready_messages(queues)])
         )
 
-    def _filled(self, queues: list[QueueName]) -> list[QueueName]:
+    def _with_ready_messages(self, queues: list[QueueName]) -> list[QueueName]:
         filled = queues
         # Commits must not wait for the broker.
         with suppress(Unavailable), within(_COUNT_SECONDS):
@@ -546,11 +545,11 @@ class Committer:
             filled = [queue for queue, depth in depths.items() if depth.ready]
         return filled
 
-    def _run_unless_fatal(self, calls: Sequence[ActiveCall]) -> None:
+    def _run_unless_crash_loop(self, calls: Sequence[ActiveCall]) -> None:
         """Run calls, except those that crashed every worker."""
         if not calls:
             return
-        fit = []
+        runnable = []
         refused = []
         suspects = [call.message.id for call in calls if call.suspect]
         lost_starts = self._control.store.events.lost_starts(suspects) if suspects else Counter()
@@ -558,12 +557,12 @@ class Committer:
             if failure := crash_loop_failure(call, lost_starts):
                 refused.append((call, failure))
             else:
-                fit.append(call)
+                runnable.append(call)
         if refused:
             self.commit(unrun_commits((), refused, self._control.clock.now()))
-        self._callbacks.run(fit)
+        self._callbacks.run(runnable)
 
-    def _start(self, calls: list[ActiveCall]) -> None:
+    def _record_starts(self, calls: list[ActiveCall]) -> None:
         now = self._control.clock.now()
         if suspects := [call for call in calls if not call.starts_once]:
             self._control.store.events.add([start_event(call, now) for call in suspects])
@@ -589,7 +588,7 @@ class Committer:
         self._control.store.events.add(events)
 
     def _acknowledge(self, batches: list[OutputBatch]) -> None:
-        calls = [call for batch in batches for call in batch.items]
+        calls = [call for batch in batches for call in batch.calls]
         sent = [message for batch in batches if not batch.is_leased for message in batch.outgoing]
         leased = list(filter(_is_leased, batches))
         if sent or leased:
@@ -597,7 +596,7 @@ class Committer:
         self._ack(calls, later=all(map(_acks_later, batches)))
         reach("worker.acked")
         if leased:
-            self._queue.add(self._end_late, leased)
+            self._queue.add(self._release_senders, leased)
         if sent:
             self._queue.add_sent(sent)
         for batch in batches:
@@ -610,10 +609,10 @@ class Committer:
         if tags := [tag for call in calls for tag in call.take_tags()]:
             (self._consumer.ack_later if later else self._consumer.ack)(tags)
 
-    def _end_late(self, batches: Sequence[OutputBatch]) -> None:
+    def _release_senders(self, batches: Sequence[OutputBatch]) -> None:
         """End leases, after the outbox entries that they protected from the scheduler are gone."""
         self._mark_sent([message for batch in batches for message in batch.outgoing])
-        self._duplicates.release(call.message.id for batch in batches for call in batch.items)
+        self._duplicates.release(call.message.id for batch in batches for call in batch.calls)
 
     def _mark_sent(self, sent: list[Outgoing]) -> None:
         if sent:
@@ -641,11 +640,8 @@ class Committer:
             self._callbacks.on_error(why)
 
 
-def _is_doubted(call: ActiveCall) -> bool:
-    """Return whether to look a call up.
-
-    One that is to be held keeps its order, and is checked when it is stored.
-    """
+def _needs_look_up(call: ActiveCall) -> bool:
+    """A call that is to be held is checked when it is stored, so that it keeps its order."""
     return call.may_be_duplicate and not call.is_to_be_held
 
 

@@ -4,9 +4,9 @@ A sender repeats a message with a key, the scheduler one that may not have been 
 one whose consumer lost its connection. So a call whose message may have a duplicate is leased in
 the state database before it runs, and so is every long call. Used only in the committer's thread.
 
-The *original* of a repeat has no flag, and its worker starts it without a lease. So a `resent`
-message waits for `UNSEEN` seconds if its processor has several workers. The original was ahead of
-it in the queue, and has a record or a lease by then (`long_calls.py`).
+The first copy of a repeated message has no flag, so a worker starts that copy without a lease. If
+the processor has several workers, a `resent` message therefore waits for `UNSEEN` seconds. The
+first copy was ahead in the queue, and has a record or a lease by then (`long_calls.py`).
 """
 
 from __future__ import annotations
@@ -65,10 +65,10 @@ class Duplicates:
         """Whether this worker has leased any call."""
         return bool(self._leased)
 
-    def judge(self, items: Sequence[ActiveCall]) -> Verdict:
+    def judge(self, calls: Sequence[ActiveCall]) -> Verdict:
         """Decide what to do with deliveries, and lease the calls that run here."""
         verdict = Verdict()
-        left = self._filter_unfinished(items, verdict)
+        left = self._filter_unfinished(calls, verdict)
         leased = self.lease(call.message.id for call in left if self._may_lease(call))
         leased |= {call.message.id for call in left if call.place}
         verdict.elsewhere = [call for call in left if call.message.id not in leased]
@@ -125,7 +125,7 @@ class Duplicates:
         if self._leased:
             self._control.store.traffic.owners.release_all(self._worker)
 
-    def delayed_copies(self, items: Iterable[ActiveCall]) -> list[Outgoing]:
+    def delayed_copies(self, calls: Iterable[ActiveCall]) -> list[Outgoing]:
         """Return delayed copies of deliveries whose calls may run elsewhere."""
         now = self._control.clock.now()
         return [
@@ -134,7 +134,7 @@ class Duplicates:
                 message=structs.replace(call.message, resent=False),
                 delay=_delay(now, call),
             ).as_repeat()
-            for call in items
+            for call in calls
         ]
 
 

@@ -1,13 +1,13 @@
 """Takes held calls from the database while the worker has room for them.
 
-Sockets with `limit`, `fair` or `debounce` have *partitions*. Their calls are first stored in the
-database (*held*), and are taken from there when their turn has come. The worker's main thread
-states in a `Demand` how many it has room for; `HeldCallFeed` runs in the committer's thread.
+The calls of a socket with `limit`, `fair` or `debounce` are stored as held calls first. The
+worker's main thread states in a `Demand` how many calls it has room for. `HeldCallFeed` takes them,
+in the committer's thread.
 
-One worker of a processor at a time consumes the queues of its sockets with partitions, and stores
-their calls: two would store neighbouring messages in any order. This is the *intake*, which has a
-lease of its own. All workers take calls, each under one lease, with which its places end if it
-dies.
+Only one worker of a processor, the *intake*, consumes the queues of these sockets and stores the
+calls: two workers would store neighbouring messages in any order. The intake has a separate lease.
+All workers take calls. Each worker takes them under one lease, so the places of a dead worker
+become free.
 """
 
 from __future__ import annotations
@@ -144,9 +144,9 @@ class HeldCallFeed:
             self._taken.pop(place.seq, None)
             self.due = 0.0
 
-    def end(self, items: Sequence[ActiveCall]) -> None:
+    def end(self, calls: Sequence[ActiveCall]) -> None:
         """Free the places of those calls that were taken, though they had an outcome."""
-        if places := [call.place for call in items if call.place]:
+        if places := [call.place for call in calls if call.place]:
             self._control.store.traffic.partitions.end(places)
             self.forget(places)
 
@@ -279,10 +279,16 @@ class HeldCallFeed:
         for socket in self._sockets:
             name = socket_of(socket)
             if name not in self._saturated:
-                lanes.setdefault(name if name in demand.windows else "", []).append(socket)
+                lanes.setdefault(name if name in demand.max_taken_by_socket else "", []).append(
+                    socket
+                )
         held: Counter[str] = Counter(place.socket for place in self._taken.values())
         rooms = [
-            (sockets, demand.windows.get(lane, demand.window) - sum(held[name] for name in sockets))
+            (
+                sockets,
+                demand.max_taken_by_socket.get(lane, demand.max_taken)
+                - sum(held[name] for name in sockets),
+            )
             for lane, sockets in lanes.items()
         ]
         return [(sockets, free) for sockets, free in rooms if free > 0]

@@ -73,14 +73,14 @@ class LongCalls:
         self._clock = clock
 
     def due(
-        self, items: Sequence[ActiveCall], now: float
+        self, calls: Sequence[ActiveCall], now: float
     ) -> tuple[list[Call], list[tuple[ActiveCall, Claim]]]:
         """Return the records to write and the claims to make, each once."""
-        new = [call for call in items if call.state is CallState.RUNNING]
+        new = [call for call in calls if call.state is CallState.RUNNING]
         begun = [self._begin(call) for call in new if now - call.started > _shown_after(call)]
         long = [
             call
-            for call in items
+            for call in calls
             if call.state is CallState.SHOWN and now - call.started > CLAIMED_AFTER
         ]
         # The database has the message of a held call anyway.

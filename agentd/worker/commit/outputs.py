@@ -1,14 +1,14 @@
 """Publishes committed outputs; those that the broker refuses wait here, by queue.
 
 A full queue is retried after a few hundredths of a second, so that its consumers do not run out of
-work. A call stays unacknowledged while its own outputs wait, so its socket receives no others:
-back-pressure. That would never end if the queue depends on the sender (`cyclic_waits.py`), so the
-outputs of such a sender are *diverted*: they wait as timers, and their calls are acknowledged.
-So are those of an approval, because a rejection must end its composition without delay.
+work. A call stays unacknowledged while its outputs wait, so the socket receives no further calls
+(back-pressure). That wait would never end if the full queue depends on the sender
+(`cyclic_waits.py`). In that case, the outputs are diverted to the timers, and the call is
+acknowledged. The outputs of an approval are always diverted, because a rejection must end its
+composition without delay.
 
-The *outbox* is the table in which committed messages stay until the broker has confirmed them. The
-scheduler publishes old ones again, unless their call has a lease; so the committer leases the calls
-that `late` returns. A message `as_repeat` makes its receiver check whether the call has run.
+The scheduler publishes old messages of the outbox again, unless the sending call has a lease. So
+the committer leases the calls that `late` returns.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ _ROUTED_BY = 4
 class OutputBatch(Struct, eq=False):
     """One call's outputs, whose confirmation acknowledges it; or calls without any outputs."""
 
-    items: list[ActiveCall]
+    calls: list[ActiveCall]
     outgoing: list[Outgoing]
     """Messages to delete from the outbox afterwards."""
     acks_later: bool = False
@@ -69,7 +69,7 @@ class OutputBatch(Struct, eq=False):
     @property
     def socket(self) -> str:
         """The socket that sends the outputs; empty if no call waits for them."""
-        sender = self.items[0] if self.items else self.stream
+        sender = self.calls[0] if self.calls else self.stream
         return sender.route.socket.name if sender else ""
 
 
@@ -173,7 +173,7 @@ class Outputs:
 
         Call this under the lock.
         """
-        if ended := {id(call) for call in batch.items if call.stream}:
+        if ended := {id(call) for call in batch.calls if call.stream}:
             for earlier in self._open_streams:
                 if id(earlier.stream) in ended:
                     earlier.followers.append(batch)
@@ -380,9 +380,9 @@ def _part(output: Output) -> _Part:
 def _must_not_wait(output: Output, cyclic: set[SenderWait]) -> bool:
     """Return whether a message is from an approval, for its sender's queue, or in a cycle."""
     batch, outgoing = output
-    if not batch.items:
+    if not batch.calls:
         return False
-    sender = batch.items[0]
+    sender = batch.calls[0]
     if sender.route.processor.spec.type is ProcessorType.APPROVAL:
         return True
     if outgoing.queue == sender.route.socket.queue:  # a join sends its combinations there, too

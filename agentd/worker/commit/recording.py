@@ -11,7 +11,7 @@ import msgspec
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.tags import first_tags, sent_tags
-from agentd.worker.commit.batches import Commit
+from agentd.worker.commit.commits import Commit
 from flowctl.errors import FlowError, Unavailable
 from flowctl.model.addresses import QueueName, split_queue
 from flowctl.model.calls.commits import Committed, Finished

@@ -4,8 +4,8 @@ They have other arguments than the call with the key, or that call was cancelled
 sent. The input that runs replaces what a sender has recorded for its key: another sender may have
 been faster.
 
-A send with a *key* gets a call ID that derives from the key, so a second send is dropped as a
-duplicate. A *fingerprint* is a digest of an input, by which the two are compared.
+The ID of a call with a key derives from the key, so a second send is dropped as a duplicate. The
+inputs of the two sends are compared by their digests (`fingerprint`).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Replies to senders that wait for an outcome, including those whose values a join used. Pure.
 
 A reply with the status FINISHED and no result makes the sender read the record, which has the real
-outcome. A call is *superseded* if a debounce runs a later value instead.
+outcome. `superseded_replies` answers the calls that a debounce has replaced by a later call.
 """
 
 from __future__ import annotations
@@ -44,11 +44,11 @@ def replies_of(
     return [(message, answer) for message in requests]
 
 
-def replies_from_record(items: Iterable[ActiveCall]) -> list[tuple[Message, Answer]]:
+def replies_from_record(calls: Iterable[ActiveCall]) -> list[tuple[Message, Answer]]:
     """Return replies that refer to the record, for calls that had already ended."""
     return [
         (message, Answer(id=message.id, socket=call.route.socket.name, status=CallStatus.FINISHED))
-        for call in items
+        for call in calls
         for message in _waiting_senders(call)
     ]
 

@@ -3,8 +3,8 @@
 A redelivered message was often only fetched and returned, so the broker's count of deliveries is
 not used, except to decide that the next start is recorded.
 
-A call is *suspect* if its message was redelivered often, or its record shows that it was running. A
-start is *lost* if it was recorded and no outcome followed.
+The start is recorded if `ActiveCall.suspect` is set: the message was redelivered often, or the
+record shows that the call was running. A recorded start without an outcome counts as lost.
 """
 
 from __future__ import annotations
@@ -21,24 +21,24 @@ MAX_STARTS = 20
 """Number of consecutive starts that may end with the death of the worker."""
 
 
-def start_event(item: ActiveCall, now: datetime) -> Event:
+def start_event(call: ActiveCall, now: datetime) -> Event:
     """Return the event that counts the start of a suspect call."""
-    cause = AFTER_LOST_START if item.is_recorded else "after several deliveries"
+    cause = AFTER_LOST_START if call.is_recorded else "after several deliveries"
     return Event(
         id=0,
         at=now,
         kind="call",
-        object=item.message.id,
+        object=call.message.id,
         action=STARTED,
-        note=f"by {item.route.worker}, {cause}",
-        network=item.route.network,
-        run_id=item.message.run_id,
+        note=f"by {call.route.worker}, {cause}",
+        network=call.route.network,
+        run_id=call.message.run_id,
     )
 
 
-def crash_loop_failure(item: ActiveCall, lost_starts: Counter[str]) -> Failure | None:
+def crash_loop_failure(call: ActiveCall, lost_starts: Counter[str]) -> Failure | None:
     """Return a failure if the call lost its worker at each of its last starts, else None."""
-    if lost_starts[item.message.id] < MAX_STARTS:
+    if lost_starts[call.message.id] < MAX_STARTS:
         return None
     why = f"its worker died at each of the last {MAX_STARTS} starts"
     return Failure(type="poison", message=why)

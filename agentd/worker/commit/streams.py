@@ -1,9 +1,8 @@
 """Commits the values of running streams, and holds streams back while their queues are long.
 
-`agentd/worker/call/streams.py` defines stream, portion, credit, and when a value has *left* or an
-attempt has *diverged*. A value is *fresh* if no earlier attempt has passed it on; only those are
-stored and sent. `sent` is either the number of a stream's messages, or confirmed messages that the
-same transaction deletes from the outbox.
+`call/streams.py` has the decisions. Values that an earlier attempt has committed are not stored or
+sent again. `sent` is either the number of a stream's messages, or confirmed messages that the same
+transaction deletes from the outbox.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from msgspec import structs
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallOutput, call_event
 from agentd.worker.call.streams import Progress, Stream, StreamPlugs, StreamValue
-from agentd.worker.commit.batches import Commit, commit_of
+from agentd.worker.commit.commits import Commit, commit_of
 from agentd.worker.commit.value_checksums import stored_checksum
 from flowctl.base.system.backoff import Backoff
 from flowctl.base.text.formatting import plural
@@ -194,15 +193,15 @@ def stream_commits(control: Control, commits: Sequence[Commit]) -> list[Commit]:
     if doubted := [
         commit
         for commit in commits
-        if commit.outcome and not (commit.item.stream or commit.item.message.canvas)
+        if commit.outcome and not (commit.call.stream or commit.call.message.canvas)
     ]:
         passed = control.store.traffic.streams.passed(
-            [commit.item.message.id for commit in doubted]
+            [commit.call.message.id for commit in doubted]
         )
         for commit in doubted:
-            if passed[commit.item.message.id].count:
+            if passed[commit.call.message.id].count:
                 _make_stream(control, commit)
-    return [commit for commit in commits if commit.item.stream]
+    return [commit for commit in commits if commit.call.stream]
 
 
 def _make_stream(control: Control, commit: Commit) -> None:
@@ -213,16 +212,16 @@ def _make_stream(control: Control, commit: Commit) -> None:
             routes = None if output.plug else commit.outcome.routes
             stream.add(structs.replace(output, routes=routes), ends_portion=False, now=0.0)
     for value_id in stream.unstored:
-        stream.contents[value_id] = stored_checksum(control, value_id, commit.item.message.id)
+        stream.contents[value_id] = stored_checksum(control, value_id, commit.call.message.id)
     stream.unstored.clear()
-    commit.item.stream = stream
-    commit.finished = commit_of(commit.item, commit.outcome).finished
+    commit.call.stream = stream
+    commit.finished = commit_of(commit.call, commit.outcome).finished
 
 
 def end_stream(control: Control, assignment: Assignment, commit: Commit) -> None:
     """Complete the outcome of a fully committed stream with the messages for its gathers."""
-    call = commit.item
-    stream = commit.item.stream
+    call = commit.call
+    stream = commit.call.stream
     if stream is None or stream.has_ended:
         return
     if stream.progress is None:
@@ -257,7 +256,7 @@ def _fail(commit: Commit, failure: Failure) -> None:
     outcome = structs.replace(
         commit.outcome, failure=failure, sends=(), retry=None, is_requeued=False
     )
-    commit.finished = commit_of(commit.item, outcome).finished
+    commit.finished = commit_of(commit.call, outcome).finished
 
 
 class QueueWatch:

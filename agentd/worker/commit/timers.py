@@ -1,8 +1,4 @@
-"""The worker's thread that publishes its retries on time, and what no scheduler has published.
-
-A *timer* is a message that waits in the database for a delay or a retry. The scheduler normally
-publishes it when it is due, which is to *fire* it.
-"""
+"""The worker's thread that publishes its retries on time, and what no scheduler has published."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """The work that waits for the committer's thread, and how long it waits.
 
-The thread takes work in rounds. Work has one of three urgencies. A *job* is done at once. An
-*outcome* may linger, to share its commit and its acknowledgement with others. A *sent message*
-stays in the outbox until a commit can delete it without a separate transaction.
+The thread takes work in rounds. Jobs are done at once. An outcome may wait (`linger`), to share its
+commit and its acknowledgement with other outcomes. A message that was sent stays in the outbox
+until a commit can delete the message without a separate transaction.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from math import inf
 from operator import attrgetter
 from typing import Any, NamedTuple, TypeVar
 
-from agentd.worker.commit.batches import Commit
+from agentd.worker.commit.commits import Commit
 from agentd.worker.intake.admission import Admission
 from agentd.worker.intake.consumer import Consumer
 from agentd.worker.intake.partition_demand import MAX_LINGER
@@ -126,7 +126,7 @@ class WorkQueue:
             waiting = self._jobs
             self._jobs = {}
             jobs = [(h, waiting[h]) for h in self._handlers if h in waiting] if waiting else []
-            most = MAX_HELD_BATCH if self._outcomes and self._outcomes[0].item.place else MAX_BATCH
+            most = MAX_HELD_BATCH if self._outcomes and self._outcomes[0].call.place else MAX_BATCH
             while most > 1 and _input_bytes(self._outcomes[:most]) > _MAX_INPUT_BYTES:
                 most //= 2
             outcomes = self._outcomes[:most]
@@ -155,7 +155,7 @@ def _input_bytes(outcomes: Sequence[Commit]) -> int:
 
 
 class Lingering:
-    """Decides how long outcomes wait for others; used by the thread that has the worker's turn.
+    """Decides how long outcomes wait for others; used under the worker's `LoopLock`.
 
     A commit and an acknowledgement cost more cpu time than the rest of a short call. While all
     executors are busy, their manager knows when the next outcomes come. Under steady load, calls
@@ -218,7 +218,7 @@ class SteadyLoad:
 
 def _is_final(commit: Commit) -> bool:
     """Return whether nothing is known to wait for a commit: no sender, call or place in a lane."""
-    call = commit.item
+    call = commit.call
     finished = commit.finished
     if call.is_awaited or call.stream or call.route.has_lane:
         return False

@@ -1,8 +1,8 @@
 """Starts batches, halves those that fail, and reports the outcomes of their calls.
 
-A socket whose function takes lists has an *open* batch, which collects calls, its *members*, until
-it is full or due. An executor then gets the batch as one call. If that fails, both *halves* run
-again separately, and so on, until the faulty call has failed alone.
+For a socket whose function takes lists, an open batch collects calls (`members`) until the batch is
+full or due. An executor then gets the batch as one call. If that call fails, both halves of the
+batch run again separately, and so on, until the faulty call has failed alone.
 
 The calls of a batch count as running from its first start until they end, also while their half
 waits for an executor. So they are recorded and claimed as other long calls are, and never returned
@@ -20,7 +20,7 @@ from typing import Any
 
 from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.routing import CallEnd
-from agentd.worker.commit.batches import Commit
+from agentd.worker.commit.commits import Commit
 from agentd.worker.executors.batch_outcomes import divide, unfinished
 from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallbacks, MakeOutcome
 from agentd.worker.executors.executor_manager import ExecutorManager
@@ -140,7 +140,7 @@ class BatchManager(ExecutorManager):
         """Return the calls that run or are queued in executors, with members instead of batches."""
         return self._with_members(super().calls())
 
-    def batch_window(self, socket: str, prefetch: int) -> tuple[int, int]:
+    def batch_prefetch(self, socket: str, prefetch: int) -> tuple[int, int]:
         """Return how many calls of a socket to hold, and how many are in batches now.
 
         `prefetch` counts batches. One more is held, so that the next is full although the last is

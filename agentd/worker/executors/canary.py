@@ -1,8 +1,7 @@
 """The executors of a canary, from the offer of its environment until its last call has ended.
 
-During a rollout, the *canary* is the new code, which gets `share` percent of the runs. The *stable
-side* is the previous code. The agent builds the canary's environment and *offers* it in the file
-`WORKER.canary`. The canary's *line* has its calls that wait for their start.
+The agent builds the canary's environment, and announces the environment in the file
+`WORKER.canary`.
 """
 
 from __future__ import annotations

@@ -2,10 +2,10 @@
 
 Outcomes are passed to `ExecutorCallbacks`; nothing is recorded or acknowledged here.
 
-The *pace* is the mean duration of calls. From it, `intake/prefetch.py` derives the *window*
-(deliveries to hold), `ahead` (calls per executor), `packed` (calls that one executor gets before
-the next is used), and how long outcomes *linger* to share a commit. `pool.limit` is 0 unless
-executors run many calls at once; only then are there *suspects* (`suspects.py`).
+From the mean duration of calls (`pace`), `intake/prefetch.py` derives the prefetch, the calls per
+executor (`ahead`), the calls that one executor gets before the next is used (`packed`), and how
+long outcomes wait to share a commit (`linger`). `pool.limit` is 0 unless executors run many calls
+at once; only then is `suspects.py` used.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from agentd.execution.frames import Frame, Kind
 from agentd.execution.launch import reap_orphans
 from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.routing import CallEnd
-from agentd.worker.commit.batches import Commit
+from agentd.worker.commit.commits import Commit
 from agentd.worker.commit.requests import request_of
 from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallbacks, MakeOutcome
 from agentd.worker.executors.outcomes import cut_short, from_cancellation
@@ -34,11 +34,11 @@ from agentd.worker.intake.prefetch import (
     SHARED_HELD,
     MeanDuration,
     ahead,
+    concurrent_prefetch,
     is_packed,
     linger,
-    shared_window,
+    serial_prefetch,
     steady,
-    window,
 )
 from flowctl.base.clock import Clock
 from flowctl.errors import FlowError, Malformed
@@ -49,7 +49,7 @@ log = logging.getLogger(__name__)
 _LOADING = frozenset({Kind.READY, Kind.BROKEN, Kind.LOADED, Kind.FORKED})
 """The frames that report whether the code was loaded, or an executor was forked."""
 _REQUEST = Kind.REQUEST
-_is_awaited = attrgetter("item.is_awaited")
+_is_awaited = attrgetter("call.is_awaited")
 _sends = attrgetter("finished.outgoing")
 MAX_COLLECTED = 16
 COLLECT_SECONDS = 0.03
@@ -73,7 +73,7 @@ class ExecutorManager:
         self._selector = selector
         self._callbacks = callbacks
         self._clock = clock
-        self._window = 0
+        self._prefetch = 0
         self._ended = EndedCalls()
         self._unflushed: set[Executor] = set()
 
@@ -150,18 +150,18 @@ class ExecutorManager:
                 return False
         return bool(serving)
 
-    def window(self) -> int:
+    def desired_prefetch(self) -> int:
         """Return how many deliveries to hold for the executors, including running calls."""
         if limit := self.pool.limit:
-            depth = shared_window(self.pace, limit) if self.pool.has_executors() else 0
-            self._window = steady(self._window, depth) if self._window >= limit else depth
-            return self._window
+            depth = concurrent_prefetch(self.pace, limit) if self.pool.has_executors() else 0
+            self._prefetch = steady(self._prefetch, depth) if self._prefetch >= limit else depth
+            return self._prefetch
         serving = self.pool.within_size()
         capacity = len(serving)
-        depth = window(self.pace, capacity, stuck=self._are_stuck(serving))
+        depth = serial_prefetch(self.pace, capacity, stuck=self._are_stuck(serving))
         are_short = depth > 2 * capacity  # for longer calls, each delivery matters
-        self._window = steady(self._window, depth) if are_short else depth
-        return self._window
+        self._prefetch = steady(self._prefetch, depth) if are_short else depth
+        return self._prefetch
 
     def linger(self, ended: Sequence[Commit], waiting: Collection[ActiveCall]) -> float:
         """Return how long outcomes may wait for others: 0 if an executor is idle."""
@@ -178,7 +178,7 @@ class ExecutorManager:
 
     def handle_events(self, executor: Executor, stream: str | None, events: int) -> None:
         """Handle selector events of an executor: its socket, or an output pipe."""
-        if executor not in self.pool:  # an earlier event of the same turn removed it
+        if executor not in self.pool:  # an earlier event of the same select removed it
             return
         if stream is not None:
             self._drain(executor, stream)

@@ -72,7 +72,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         "code": source.code,
         "command": list(source.command),
         "python": python_command(spec, identity),
-        "cwd": _folder(assignment, identity),
+        "cwd": _code_folder(assignment, identity),
         "scratch": str(scratch_of(identity)),
         "values": str(scratch_of(identity) / _VALUES),
         "paths": [*identity.paths, *filter(None, [identity.packages])],
@@ -84,7 +84,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         "replace_after": asdict(spec.replace_after),
         "batches": sorted({socket.spec.task for socket in sockets if socket.spec.batch}),
         "webhooks": sorted({socket.spec.task for socket in sockets if socket.spec.webhook}),
-        "place": _place(spec, identity),
+        "place": _location_names(spec, identity),
         "created_at": assignment.processor.created_at.isoformat(),
         "key_scopes": assignment.names.key_scopes,
         "overrides": _overrides(assignment),
@@ -95,7 +95,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
     }
 
 
-def _place(spec: ProcessorSpec, identity: Identity) -> dict[str, str]:
+def _location_names(spec: ProcessorSpec, identity: Identity) -> dict[str, str]:
     return {
         "network": identity.network,
         "processor": spec.name,
@@ -130,40 +130,38 @@ def needs_new_executors(before: Assignment, after: Assignment, identity: Identit
 
     If the environment changes, they are replaced when the agent has built the new one.
     """
-    was = before.processor
-    now = after.processor
-    if (was.spec.container, was.spec.source.snapshot) != (
-        now.spec.container,
-        now.spec.source.snapshot,
-    ):
+    old = before.processor
+    new = after.processor
+    is_new_upload = old.spec.source.snapshot != new.spec.source.snapshot
+    if is_new_upload or old.spec.container != new.spec.container:
         return False
-    if was.generation != now.generation and _build_inputs(was.spec) == _build_inputs(now.spec):
+    is_new_generation = old.generation != new.generation
+    if is_new_generation and _build_inputs(old.spec) == _build_inputs(new.spec):
         return True
-    if was.generation != now.generation and before.canary:
+    if is_new_generation and before.canary:
         return False  # a promotion: the canary serves until the agent has built it for this side
-    if was.generation == now.generation and was.spec.env != now.spec.env:
+    if not is_new_generation and old.spec.env != new.spec.env:
         return True  # GPUs are hidden from now on, or no longer: see `hidden_gpus`
     # The names in running code keep the scopes of their keys.
     return setup_of(replace(before, names=after.names), identity) != setup_of(after, identity)
 
 
 def with_built_code(running: Assignment | None, desired: Assignment) -> Assignment:
-    """Return the assignment for the executors.
+    """Return the assignment for the executors while the desired environment is not built yet.
 
-    They keep a git checkout, with its functions, if another is desired.
-
-    They change to the other one once the agent has built it, which may never succeed.
+    After a change of a git source, the executors keep the running checkout and its functions,
+    because the build of the new checkout may never succeed.
     """
     if running is None or running.canary or desired.canary:
         return desired
-    was = running.processor
-    now = desired.processor
-    is_git = SourceKind.GIT in (was.spec.source.kind, now.spec.source.kind)
-    if not is_git or was.generation == now.generation:
+    old = running.processor
+    new = desired.processor
+    is_git = SourceKind.GIT in (old.spec.source.kind, new.spec.source.kind)
+    if not is_git or old.generation == new.generation:
         return desired
-    if _build_inputs(was.spec) == _build_inputs(now.spec):
+    if _build_inputs(old.spec) == _build_inputs(new.spec):
         return desired
-    return replace(desired, processor=was, sockets=running.sockets)
+    return replace(desired, processor=old, sockets=running.sockets)
 
 
 def built_identity(present: Identity, generation: int) -> Identity | None:
@@ -250,14 +248,14 @@ def start_process(
     return process
 
 
-def _shared_import(spec: ProcessorSpec, identity: Identity, options: ProcessOptions) -> str:
+def _shared_import_path(spec: ProcessorSpec, identity: Identity, options: ProcessOptions) -> str:
     """Return the path at which executors with the same import meet; empty if none may share it."""
     may_share = application_of(spec.source).shares_import
     if not may_share or spec.fork_conflict or options.memory or options.user:
         return ""
     files = watched_files.read(watched_files.source_of(spec))
     code = spec.source, files and files.digest, identity.paths, identity.packages
-    queues = identity.network, _place(spec, identity)["prefix"]
+    queues = identity.network, _location_names(spec, identity)["prefix"]
     inputs = queues, code, options.python, sorted(options.env.items())
     digest = hashlib.blake2b(repr(inputs).encode(), digest_size=16).hexdigest()
     return str(Path(identity.status).with_name(f"import-{digest}"))
@@ -269,16 +267,16 @@ def _shared_paths(
     """Return the paths for large values, lasting files and the import, as an executor sees them."""
     user = options.user
     is_contained = bool(spec.container.image)
-    folders = {"values": VALUES if is_contained else str(_make_values(spec, identity, user))}
+    folders = {"values": VALUES if is_contained else str(_make_value_folder(spec, identity, user))}
     if identity.files:
         folders["files"] = FILES if is_contained else _lasting_folder(identity, user)
-    return folders | {"shared_import": _shared_import(spec, identity, options)}
+    return folders | {"shared_import": _shared_import_path(spec, identity, options)}
 
 
 def mask_of(assignment: Assignment, identity: Identity, secrets: Sequence[str]) -> Mask:
     """Return the mask for these secrets of a processor, and for those in the files of its code."""
     source = assignment.processor.spec.source
-    return Mask([*secrets, *secrets_in_files(_folder(assignment, identity), source)])
+    return Mask([*secrets, *secrets_in_files(_code_folder(assignment, identity), source)])
 
 
 def _lasting_folder(identity: Identity, user: OsUser | None) -> str:
@@ -294,7 +292,9 @@ def _launcher(
     scratch = _shared_scratch(user, identity) if user else scratch_of(identity)
     scratch.mkdir(exist_ok=True)
     if options.image:
-        return launcher(spec, identity, scratch, _make_values(spec, identity, None), env), SCRATCH
+        return launcher(
+            spec, identity, scratch, _make_value_folder(spec, identity, None), env
+        ), SCRATCH
     launch = partial(spawn, options.python, env=env, cwd=scratch, family=identity.token, user=user)
     return lambda permits: launch(permits=permits), str(scratch)
 
@@ -307,11 +307,11 @@ def value_folder(control: Control, assignment: Assignment, identity: Identity) -
     """
     spec = assignment.processor.spec
     user = find_user(spec, identity.users)
-    shared = _make_values(spec, identity, user)
+    shared = _make_value_folder(spec, identity, user)
     return ValueFolder(control, identity.network, shared, may_link=not (user or identity.image))
 
 
-def _make_values(spec: ProcessorSpec, identity: Identity, user: OsUser | None) -> Path:
+def _make_value_folder(spec: ProcessorSpec, identity: Identity, user: OsUser | None) -> Path:
     """Create the folder that executors share with their worker, beside a private one."""
     shared = scratch_of(identity) / _VALUES
     if user:  # beside the folder of the user, who could replace one inside it
@@ -361,7 +361,7 @@ def tasks_of(head: dict[str, Any], assignment: Assignment | None) -> tuple[Task,
     )
 
 
-def _folder(assignment: Assignment, identity: Identity) -> str:
+def _code_folder(assignment: Assignment, identity: Identity) -> str:
     source = assignment.processor.spec.source
     if source.kind is SourceKind.COMMAND and not source.path:
         return ""

@@ -1,8 +1,9 @@
 """The fork servers of a pool; `agentd/runtime/fork_server.py` is the other end.
 
-A *fork server* starts as an executor, but runs no calls: further executors are forked from it, with
-its code, variables and user. Only the *current* one gets requests. A former one stays until its
-executors have ended, because its exit may remove what they use, such as a temporary folder.
+A fork server starts as an executor, but runs no calls: further executors are forked from the
+server, with its code, variables and user. Only the server `current` gets requests. A former server
+stays until its executors have ended, because its exit may remove what they use, such as a temporary
+folder.
 """
 
 from __future__ import annotations

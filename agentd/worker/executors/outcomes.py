@@ -35,33 +35,33 @@ _LINE = 250
 """Maximum characters that describe a line of code."""
 
 
-def handle_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd | None:
+def handle_frame(call: ActiveCall, frame: Frame, clock: Clock) -> CallEnd | None:
     """Process a frame about a running call; return the outcome if the call has ended."""
     if frame.kind is Kind.OUTPUT:
         stream = str(frame.head.get("stream", "stdout"))
         omitted = frame.head.get("dropped") or 0
-        take_output(item, stream, frame.body.decode(errors="replace"), omitted)
+        take_output(call, stream, frame.body.decode(errors="replace"), omitted)
     elif frame.kind is Kind.YIELD:
         head = frame.head
         output = CallOutput(
             frame.body, str(head["content_type"]), head.get("plug"), head.get("routes")
         )
-        if item.stream:
-            item.stream.add(output, ends_portion="credit" in frame.head, now=clock.monotonic())
+        if call.stream:
+            call.stream.add(output, ends_portion="credit" in frame.head, now=clock.monotonic())
         else:
-            item.outputs = item.outputs or []
-            item.outputs.append(output)
-            item.yielded += len(frame.body) + _OUTPUT
+            call.outputs = call.outputs or []
+            call.outputs.append(output)
+            call.yielded += len(frame.body) + _OUTPUT
     elif frame.kind in (Kind.EMIT, Kind.COLLECTED):
-        _take_report(item, frame, clock)
+        _take_report(call, frame, clock)
     elif frame.kind is Kind.BLOCKED:
-        item.line = item.mask.hide(_clean(frame.head.get("place")))[:_LINE]
+        call.line = call.mask.hide(_clean(frame.head.get("place")))[:_LINE]
         limit = frame.head.get("limit")
-        item.own_timeout = float(limit) if isinstance(limit, int | float) else 0.0
+        call.own_timeout = float(limit) if isinstance(limit, int | float) else 0.0
     elif frame.kind is Kind.DONE:
-        return from_done_frame(item, frame, clock)
+        return from_done_frame(call, frame, clock)
     elif frame.kind is Kind.FAILED:
-        return _from_failure_frame(item, frame.head, clock)
+        return _from_failure_frame(call, frame.head, clock)
     return None
 
 
@@ -75,22 +75,22 @@ def _take_report(item: ActiveCall, frame: Frame, clock: Clock) -> None:
         call.collected = reported(frame)
 
 
-def from_done_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd:
+def from_done_frame(call: ActiveCall, frame: Frame, clock: Clock) -> CallEnd:
     """Return the outcome in a DONE frame."""
     head = frame.head
     now = clock.now()
     result = Value(frame.body, str(head.get("content_type", JSON)))
-    outcome = CallEnd(item.started_at or now, now, float(head["duration"]), result)
-    outcome.outputs = item.outputs
-    if item.transcript:
-        outcome.printed = _flush_output(item, is_killed=False)
+    outcome = CallEnd(call.started_at or now, now, float(head["duration"]), result)
+    outcome.outputs = call.outputs
+    if call.transcript:
+        outcome.printed = _flush_output(call, is_killed=False)
     if "content_type" in head:
         outcome.routes = head.get("routes")
         if "sends" in head or "entries" in head:
             _add_sends(outcome, head)
         if head.get("generator"):
             outcome.scatter = True
-            outcome.outputs = item.outputs or []
+            outcome.outputs = call.outputs or []
     return outcome
 
 
@@ -107,43 +107,43 @@ def _add_sends(outcome: CallEnd, head: dict[str, Any]) -> None:
         outcome.failure = Failure(type="send", message=f"the executor sent invalid calls: {error}")
 
 
-def from_crash(item: ActiveCall, status: int, clock: Clock) -> CallEnd:
+def from_crash(call: ActiveCall, status: int, clock: Clock) -> CallEnd:
     """Return the outcome of a call whose executor ended with exit status `status`."""
     if status < 0:
         message = f"the executor was ended by {describe_signal(-status)}"
     else:
         message = f"the executor exited with {status} during the call"
-    return _failure_outcome(item, Failure(type="killed", message=message), clock)
+    return _failure_outcome(call, Failure(type="killed", message=message), clock)
 
 
-def from_timeout(item: ActiveCall, limit: float, clock: Clock) -> CallEnd:
+def from_timeout(call: ActiveCall, limit: float, clock: Clock) -> CallEnd:
     """Return the outcome of a call that ran longer than `limit` seconds."""
     message = f"it ran longer than {limit:g} s"
-    if item.route.processor.spec.source.kind is SourceKind.COMMAND:
+    if call.route.processor.spec.source.kind is SourceKind.COMMAND:
         message += "; a program must flush its output after each answer (sed -u, jq --unbuffered)"
-    return _failure_outcome(item, Failure(type="timeout", message=message), clock)
+    return _failure_outcome(call, Failure(type="timeout", message=message), clock)
 
 
-def too_many_outputs(item: ActiveCall, clock: Clock) -> CallEnd | None:
+def too_many_outputs(call: ActiveCall, clock: Clock) -> CallEnd | None:
     """Return a failure if the outputs of a call exceed the limit, else None."""
-    if item.yielded <= MAX_YIELDED:
+    if call.yielded <= MAX_YIELDED:
         return None
-    message = f"its {len(item.outputs or ())} outputs take more than {MAX_YIELDED >> 20} MiB"
+    message = f"its {len(call.outputs or ())} outputs take more than {MAX_YIELDED >> 20} MiB"
     message += "; with `stream: true` on its socket, they leave one by one"
-    return _failure_outcome(item, Failure(type="TooLarge", message=message), clock)
+    return _failure_outcome(call, Failure(type="TooLarge", message=message), clock)
 
 
-def from_cancellation(item: ActiveCall, clock: Clock) -> CallEnd:
+def from_cancellation(call: ActiveCall, clock: Clock) -> CallEnd:
     """Return the outcome of a cancelled call."""
-    return _failure_outcome(item, CANCELLED, clock)
+    return _failure_outcome(call, CANCELLED, clock)
 
 
-def cut_short(item: ActiveCall, clock: Clock) -> CallEnd:
+def cut_short(call: ActiveCall, clock: Clock) -> CallEnd:
     """Return the outcome of a call whose worker ended without waiting for it."""
     failure = Failure(
         type="interrupted", message="its worker was stopped before the call had ended"
     )
-    return _failure_outcome(item, failure, clock)
+    return _failure_outcome(call, failure, clock)
 
 
 def log_idle_output(stream: str, text: str) -> None:
@@ -152,87 +152,87 @@ def log_idle_output(stream: str, text: str) -> None:
         log.info("%s", line, extra={"stream": stream})
 
 
-def take_output(item: ActiveCall, stream: str, text: str, omitted: int = 0) -> None:
+def take_output(call: ActiveCall, stream: str, text: str, omitted: int = 0) -> None:
     """Store printed text for the record of a call, and log complete lines.
 
     `omitted` is the number of characters that the executor left out before the text.
     """
-    if item.transcript is None:
-        item.transcript = Transcript(item.mask)
+    if call.transcript is None:
+        call.transcript = Transcript(call.mask)
     if omitted:
-        _write_log(item, stream, item.transcript.omit(omitted))
-    _write_log(item, stream, item.transcript.take(stream, text))
+        _write_log(call, stream, call.transcript.omit(omitted))
+    _write_log(call, stream, call.transcript.take(stream, text))
 
 
-def _write_log(item: ActiveCall, stream: str, lines: Sequence[str]) -> None:
+def _write_log(call: ActiveCall, stream: str, lines: Sequence[str]) -> None:
     for line in lines:
         log.info(
             "%s",
             line,
             extra={
-                "call": item.message.id,
-                "run": item.message.run_id,
-                "socket": item.route.socket.name,
+                "call": call.message.id,
+                "run": call.message.run_id,
+                "socket": call.route.socket.name,
                 "stream": stream,
             },
         )
 
 
-def _emission(item: ActiveCall, frame: Frame, clock: Clock) -> Event:
-    place = (item.route.network, item.route.socket.name)
+def _emission(call: ActiveCall, frame: Frame, clock: Clock) -> Event:
+    place = (call.route.network, call.route.socket.name)
     channel = str(frame.head.get("channel"))
-    return emission(item.message, place, channel, frame.body, clock.now())
+    return emission(call.message, place, channel, frame.body, clock.now())
 
 
-def _deciding_exception(item: ActiveCall, head: dict[str, Any]) -> dict[str, Any]:
+def _deciding_exception(call: ActiveCall, head: dict[str, Any]) -> dict[str, Any]:
     """Return a FAILED head; that of a group with its first exception that gets no retry."""
     others = head.get("others")
     if not isinstance(others, list) or head.get("is_final"):
         return head
     for member in (head, *(other for other in others if isinstance(other, dict))):
         classes = tuple(map(str, member.get("classes") or ()))
-        if is_excluded(item.route.retry_rule(classes), _clean(member.get("type")), classes):
+        if is_excluded(call.route.retry_rule(classes), _clean(member.get("type")), classes):
             return {**head, **member, "classes": classes}
     return head
 
 
-def _from_failure_frame(item: ActiveCall, head: dict[str, Any], clock: Clock) -> CallEnd:
-    head = _deciding_exception(item, head)
+def _from_failure_frame(call: ActiveCall, head: dict[str, Any], clock: Clock) -> CallEnd:
+    head = _deciding_exception(call, head)
     kind = _clean(head.get("type"))
     failure = Failure(
         # That of a raised `Failure` is any text; other types are names of classes.
-        type=item.mask.hide(kind) if "details" in head else kind,
-        message=item.mask.hide(_clean(head.get("message"))),
-        traceback=item.mask.hide(_clean(head.get("traceback"))),
-        details=_details(item, head["details"]) if "details" in head else None,
+        type=call.mask.hide(kind) if "details" in head else kind,
+        message=call.mask.hide(_clean(head.get("message"))),
+        traceback=call.mask.hide(_clean(head.get("traceback"))),
+        details=_details(call, head["details"]) if "details" in head else None,
     )
     if "details" in head and failure.type in RESERVED_TYPES:
         failure = msgspec.structs.replace(failure, is_raised=True)
     if head.get("is_expected"):
         failure = msgspec.structs.replace(failure, is_expected=True)
-    outcome = _failure_outcome(item, failure, clock, duration=float(head.get("duration") or 0.0))
+    outcome = _failure_outcome(call, failure, clock, duration=float(head.get("duration") or 0.0))
     outcome.classes = tuple(map(str, head.get("classes") or ()))
     outcome.retry_after = float(head.get("retry_after") or 0.0)
     outcome.is_final = bool(head.get("is_final"))
     outcome.is_requeued = bool(head.get("requeue"))
     _add_sends(outcome, head)
-    if head.get("is_input") and outcome.failure is failure and _is_handler(item):
+    if head.get("is_input") and outcome.failure is failure and _is_handler(call):
         outcome.failure = None
         outcome.reraises = True
     return outcome
 
 
-def _details(item: ActiveCall, text: object) -> object:
+def _details(call: ActiveCall, text: object) -> object:
     """Return the details of a raised `Failure`; as text if hiding a secret has broken the JSON."""
-    hidden = item.mask.hide(_clean(text))
+    hidden = call.mask.hide(_clean(text))
     try:
         return decoding.decode(hidden.encode(), object)
     except (msgspec.DecodeError, RecursionError):
         return hidden
 
 
-def _is_handler(item: ActiveCall) -> bool:
-    pointer = read_pointer(item.message.canvas)
+def _is_handler(call: ActiveCall) -> bool:
+    pointer = read_pointer(call.message.canvas)
     return pointer is not None and pointer.is_handler
 
 
@@ -241,15 +241,15 @@ def _clean(text: object) -> str:
 
 
 def _failure_outcome(
-    item: ActiveCall, failure: Failure, clock: Clock, *, duration: float | None = None
+    call: ActiveCall, failure: Failure, clock: Clock, *, duration: float | None = None
 ) -> CallEnd:
     now = clock.now()
     # Only the executor measures the duration: without it, the call was ended while it ran.
-    printed = _flush_output(item, is_killed=duration is None)
+    printed = _flush_output(call, is_killed=duration is None)
     if duration is None:
-        duration = max(0.0, clock.monotonic() - item.started) if item.started else 0.0
+        duration = max(0.0, clock.monotonic() - call.started) if call.started else 0.0
     return CallEnd(
-        started_at=item.started_at or now,
+        started_at=call.started_at or now,
         finished_at=now,
         duration=duration,
         failure=failure,
@@ -257,9 +257,9 @@ def _failure_outcome(
     )
 
 
-def _flush_output(item: ActiveCall, *, is_killed: bool) -> str:
+def _flush_output(call: ActiveCall, *, is_killed: bool) -> str:
     """Log the last incomplete lines of a call that has ended, and return all that it printed."""
-    if not item.transcript:
+    if not call.transcript:
         return ""
-    _write_log(item, "stdout", item.transcript.finish(is_killed=is_killed))
-    return item.transcript.text()
+    _write_log(call, "stdout", call.transcript.finish(is_killed=is_killed))
+    return call.transcript.text()

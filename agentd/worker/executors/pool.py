@@ -1,9 +1,9 @@
 """The pool of executors: starts the desired number, replaces dead ones and retires surplus ones.
 
-To *retire* an executor is to give it no further calls, and stop it after its present ones. To
-*renew* it is the same for one that has reached a limit of `replace_after`. *Suspects* are the
-calls of an executor that died with several; they run again in further executors (`suspects.py`).
-Fork servers (`fork_servers.py`) are watched like executors, but do not count as such.
+A retiring executor gets no further calls, and stops after its present calls. `renew` retires an
+executor that has reached a limit of `replace_after`. If an executor dies with several calls, these
+run again in further executors (`suspects.py`). Fork servers (`fork_servers.py`) are watched like
+executors, but are not counted as executors.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The executor that runs one call at a time; calls of milliseconds are queued behind that one.
 
-Frames and printed text belong to the first call. A timeout or a cancellation ends the process. To
-*recall* queued calls is to take them back before they start, by their *permits* (`Permits` in
-`process.py`). A frame with `is_last` or `exits` announces that the process ends after this call.
+Frames and printed text belong to the first call. A timeout or a cancellation ends the process. The
+worker can recall queued calls before they start, by taking back their `Permits`. A frame with
+`is_last` or `exits` announces that the process ends after this call.
 """
 
 from __future__ import annotations

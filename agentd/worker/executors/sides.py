@@ -2,10 +2,6 @@
 
 A worker uses this in place of its manager only while a canary has executors, so other calls do not
 pay for it. The prefetch is that of the stable side, plus what the canary holds.
-
-The *stable side* runs the previous code, and the *canary* the new code for a share of the runs. A
-rollout ends by a *promotion*, which makes the new code stable, or by a withdrawal. A *window* is a
-number of deliveries that the worker may hold.
 """
 
 from __future__ import annotations
@@ -17,7 +13,7 @@ from itertools import chain
 
 from agentd.execution.identity import Identity
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.commit.batches import Commit
+from agentd.worker.commit.commits import Commit
 from agentd.worker.executors.batch_manager import BatchManager
 from agentd.worker.executors.canary import MAX_WAITING, Canary
 from agentd.worker.executors.executor import Executor, ExecutorCallbacks, MakeOutcome
@@ -57,7 +53,7 @@ class Sides:
         self.report = "", ""
         """The rollout whose canary is loaded or has failed, and why it has."""
         self.extra = 0
-        """The part of the last `window` that is for canaries."""
+        """The part of the last `desired_prefetch` that is for canaries."""
 
     @property
     def in_use(self) -> BatchManager | Sides:
@@ -143,25 +139,25 @@ class Sides:
                 self._managers = [other for other in self._managers if other is not executors]
                 self.extra = 0
 
-    def window(self) -> int:
-        """Return the window of the stable side plus the calls that canaries hold.
+    def desired_prefetch(self) -> int:
+        """Return the prefetch of the stable side plus the calls that canaries hold.
 
         For short calls it changes in steps, because each change makes RabbitMQ start or cancel a
         consumer.
         """
-        window = self.stable.window()
+        stable_prefetch = self.stable.desired_prefetch()
         held = sum(len(manager.calls()) for manager in self._managers[1:])
         held += min(len(self._canary.line.waiting), MAX_WAITING) if self._canary else 0
-        step = window // 4 if self.stable.pace.mean < LONG else 0
+        step = stable_prefetch // 4 if self.stable.pace.mean < LONG else 0
         self.extra = (held // step + 1) * step if step > 1 else held
-        return window and window + self.extra
+        return stable_prefetch and stable_prefetch + self.extra
 
-    def batch_window(self, socket: str, prefetch: int) -> tuple[int, int]:
+    def batch_prefetch(self, socket: str, prefetch: int) -> tuple[int, int]:
         """Return the numbers of the stable side, plus the calls that canaries hold."""
-        window, batched = self.stable.batch_window(
+        stable_prefetch, batched = self.stable.batch_prefetch(
             socket, prefetch and max(1, prefetch - self.extra)
         )
-        return window and window + self.extra, batched + self.extra
+        return stable_prefetch and stable_prefetch + self.extra, batched + self.extra
 
     # The others are those of `BatchManager`: of the stable side, or of all.
 

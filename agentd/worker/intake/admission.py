@@ -5,10 +5,9 @@ in a local run. The first rule that returns a decision ends the check. Rules do 
 the caller of `admit` commits the calls that ended, and passes those that needed the database to
 `admit` again.
 
-The README of agentd explains the states of a call, *eager steps* and the *canary* of a rollout. A
-*held* call waits in the database for its turn (`commit/held_calls.py`), and arrives again with a
-`place`. A *suspect* call may have crashed a worker. An *absence* is a message without a value for a
-gather or join. Before the rules, a call may wait in a `FieldLine` or a `ReturnedLine`.
+Before the rules, a call may wait in a `FieldLine` or a `ReturnedLine`. A held call passes the rules
+twice; the second time, `call.place` is set. The README of agentd shows the states of a call, and
+how to add a rule.
 """
 
 from __future__ import annotations
@@ -54,7 +53,7 @@ from flowctl.planning.partitions import CATCH_UP, SECOND
 from flowctl.portable.formats.references import MARK, SIGN
 
 _CYCLE = Failure(type="cycle", message=f"it passed more than {MAX_HOPS} plugs")
-_TAKEN_FOR = current().claim_lease / 2
+_MAX_TAKEN_AGE = current().claim_lease / 2
 _LATE_AFTER = CATCH_UP / SECOND
 _tags = attrgetter("message.tags")
 _SOON = 1e-6
@@ -76,9 +75,9 @@ class Action(Enum):
     GIVE_BACK = auto()
     """Only for `START_RULES`: another worker may run the call."""
     FETCH = auto()
-    """Only for `START_RULES`: the call keeps its place until its large values are on this host."""
+    """Only for `START_RULES`: the call stays first until its large values are on this host."""
     WAIT = auto()
-    """Only for `START_RULES`: the call keeps its place, and those behind it wait, too."""
+    """Only for `START_RULES`: the call stays first, and those behind it wait, too."""
     STAND_ASIDE = auto()
     """Only for `START_RULES`: the call waits for its socket's rate; other sockets' calls pass."""
 
@@ -175,7 +174,7 @@ def skip_absent(call: ActiveCall, _admission: Admission) -> Decision | None:
 
 
 def hold_for_partition(call: ActiveCall, admission: Admission) -> Decision | None:
-    """Store a call of a socket with partitions, unless its turn has come."""
+    """Store a call of a socket with partitions, unless it was just taken from the database."""
     if not (admission.has_partitions and call.is_to_be_held):
         return None
     bind(call, arguments := admission.arguments(call))
@@ -231,7 +230,7 @@ def _has_rate_in_limit(call: ActiveCall) -> bool:
 
 def give_back_stale(call: ActiveCall, admission: Admission) -> Decision | None:
     """Give back a held call taken so long ago that its lease may be over, as in a frozen worker."""
-    is_stale = call.place and admission.now - call.delivered > _TAKEN_FOR
+    is_stale = call.place and admission.now - call.delivered > _MAX_TAKEN_AGE
     return Action.GIVE_BACK if is_stale else None
 
 
@@ -408,7 +407,7 @@ class Admission:
         self.rate_limited: dict[str, list[ActiveCall]] = {}
         """The calls that wait for the rate of their socket, by its name."""
         self.reading = FieldLine(self.arguments)
-        self._behind = ReturnedLine()
+        self._returned_line = ReturnedLine()
         self.paused: frozenset[str] = frozenset()
         """The names of the paused sockets."""
         self.missing_tasks: Collection[str] = ()
@@ -459,7 +458,7 @@ class Admission:
     @property
     def has_work(self) -> bool:
         """Whether `admit` may start or end a call without a new one."""
-        is_arriving = self.reading.entries or self._behind.entries
+        is_arriving = self.reading.entries or self._returned_line.entries
         return bool(self.waiting or self.rate_limited or self.canary or is_arriving)
 
     def set_canary(self, line: CanaryLine | None) -> None:
@@ -474,7 +473,7 @@ class Admission:
         decisions = Decisions()
         if self._has_paths or self.reading.entries:
             calls = self._with_fields(calls, decisions)
-        calls = self._behind.pass_on(calls)
+        calls = self._returned_line.pass_on(calls)
         tags = self._unrecorded_tags(calls)
         for call in calls:
             if call.state is not _RECEIVED:
@@ -487,7 +486,7 @@ class Admission:
             else:
                 self._line_up(call)
         if self.rate_limited or self.backlogs.is_used or self.canary:
-            self._arrange(calls, decisions)
+            self._sort_waiting(calls, decisions)
         self._start_waiting(self.waiting, self.executors, decisions)
         for call, rows in tags:
             decisions.add_tags(call, rows)
@@ -508,7 +507,7 @@ class Admission:
                 ready.append(call)
         return ready
 
-    def _arrange(self, calls: Collection[ActiveCall], decisions: Decisions) -> None:
+    def _sort_waiting(self, calls: Collection[ActiveCall], decisions: Decisions) -> None:
         """Order the waiting calls after these have arrived, and start those of the canary."""
         for socket in [
             name for name in self.rate_limited if not self._socket_delay(name, self.now)
@@ -579,13 +578,13 @@ class Admission:
             for rule in START_RULES:
                 if (decision := rule(call, self)) is not None:
                     decisions.add(call, decision)
-                    # It keeps its place while it is counted, so that no other takes the free
+                    # It stays first while it is counted, so that no other takes the free
                     # executor.
-                    has_left = decision not in (Action.WAIT, Action.COUNT_START, Action.FETCH)
+                    is_dequeued = decision not in (Action.WAIT, Action.COUNT_START, Action.FETCH)
                     break
             else:
-                has_left = take(call)
-            if not has_left:
+                is_dequeued = take(call)
+            if not is_dequeued:
                 if decision is not None:
                     self._include_next(waiting, decision, decisions)
                 return
@@ -614,7 +613,7 @@ class Admission:
         """Keep a call that waits for the rate of its socket, or else count it.
 
         One that is given back or has expired leaves its token to the next call. Otherwise a held
-        call that waits longer than `_TAKEN_FOR` for each token would never start. After
+        call that waits longer than `_MAX_TAKEN_AGE` for each token would never start. After
         `give_back_delayed`, the processor's token is reserved, since any socket could use it.
         """
         socket = call.route.socket.name
@@ -644,14 +643,14 @@ class Admission:
             delays.append(delay)
         return min(delays, default=0.0)
 
-    def rate_window(
+    def max_prefetch_of_socket(
         self, socket: str, running: Sequence[ActiveCall], most: int, seconds: float
     ) -> int:
         """Return how many calls a socket's rate lets a worker hold for `seconds`, up to `most`."""
         if not (rate := self.socket_rates.get(socket)):
             return most
         running_count = sum(call.route.socket.name == socket for call in running)
-        return min(most, rate.window(running_count, seconds))
+        return min(most, rate.max_prefetch(running_count, seconds))
 
     def is_limited(self, now: float) -> bool:
         """Return whether any rate would delay a call."""
@@ -673,7 +672,7 @@ class Admission:
 
     def withdraw_arriving(self, sockets: Collection[str] | None = None) -> list[ActiveCall]:
         """Remove and return the calls that no rule has seen yet: all, or those of some sockets."""
-        return self._behind.withdraw(sockets) + self.reading.withdraw(sockets)
+        return self._returned_line.withdraw(sockets) + self.reading.withdraw(sockets)
 
     def withdraw_paused(self) -> list[ActiveCall]:
         """Remove and return the calls of paused sockets, except those that are to be held."""
@@ -687,7 +686,7 @@ class Admission:
         return paused + self.withdraw_arriving(unheld)
 
     def withdraw_cancelled(self) -> Decisions:
-        """End the waiting calls that were cancelled, without waiting for their turn."""
+        """End the waiting calls that were cancelled, before the start rules reach them."""
         decisions = Decisions()
         kept = []
         for call in self.withdraw():

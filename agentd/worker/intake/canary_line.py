@@ -1,8 +1,7 @@
 """Which runs belong to the canary of a rollout, and its calls that wait for their start. Pure.
 
-The *canary* is the new code, which gets `share` percent of the runs from `serving_at` on. The
-*stable side* is the previous code. The canary's calls wait in a separate line, so that a canary
-that is slow, or still loads its code, holds back no call of the stable side.
+The canary gets `share` percent of the runs from `serving_at` on. Its calls wait in a separate line,
+so that a canary that is slow, or still loads its code, delays no call of the stable side.
 """
 
 from __future__ import annotations

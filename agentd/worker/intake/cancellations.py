@@ -4,8 +4,8 @@
 `spared(ID)`, as after Celery's `revoke`, an attempt that has started may finish, unless
 `not_spared(ID)` overrules that.
 
-Cancellations are numbered. The worker *confirms* a *position* when it has released all calls that
-were cancelled up to it; `flowctl cancel` waits for that.
+`position_to_confirm` returns the number of a cancellation once the worker has released all calls
+that were cancelled up to that number (`cancellation_watch.py`).
 """
 
 from __future__ import annotations

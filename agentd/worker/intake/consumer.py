@@ -1,8 +1,7 @@
-"""A worker's subscriptions to its queues, called *lanes*.
+"""A worker's subscriptions to its queues, one for each lane.
 
-The *prefetch* (or *window*) of a lane is how many unacknowledged messages the broker delivers to
-it. Most queues share the lane `CALLS`. Others get a separate lane, because they need another
-prefetch, or would fill the shared one and keep the calls of other sockets out:
+Most queues share the lane `CALLS`. Other queues get a separate lane, because they need another
+prefetch, or would fill the shared prefetch and keep the calls of other sockets out:
 
 - Values for gathers are only stored, and thousands of them lead to one call. With the prefetch of
   long calls, a worker would receive them one at a time.
@@ -77,7 +76,7 @@ class Consumer:
         self._queues: dict[str, frozenset[QueueName]] = {CALLS: frozenset()}
         """By lane; a lane keeps its position, which is its number."""
         self._subscriptions: dict[int, Subscription] = {}
-        self._windows: Mapping[str, int] = {}
+        self._prefetch_by_lane: Mapping[str, int] = {}
         self._accepts = False
         self._left_behind = Counter[str]()
         """By lane, the deliveries that do not count for its prefetch."""
@@ -139,9 +138,9 @@ class Consumer:
             ]
         )
 
-    def window(
+    def set_prefetch(
         self,
-        windows: Mapping[str, int],
+        prefetch_by_lane: Mapping[str, int],
         moved: Iterable[tuple[QueueName, Tag]] = (),
         *,
         accepts: bool = False,
@@ -153,7 +152,7 @@ class Consumer:
         """
         lanes = list(self._queues)
         before = [self._prefetch_of(lane) for lane in lanes]
-        self._windows = windows
+        self._prefetch_by_lane = prefetch_by_lane
         has_stopped = self._accepts and not accepts
         self._accepts = accepts
         self._left_behind.clear()
@@ -166,7 +165,9 @@ class Consumer:
                 subscription.window(size, is_busy=accepts)
 
     def _prefetch_of(self, lane: str) -> int:
-        size = self._windows.get(lane, self._windows.get(lane.partition(":")[0], 0))
+        size = self._prefetch_by_lane.get(
+            lane, self._prefetch_by_lane.get(lane.partition(":")[0], 0)
+        )
         return size + self._left_behind[lane] if size else 0
 
     def ack(self, tags: Sequence[Tag]) -> None:
@@ -177,7 +178,9 @@ class Consumer:
 
     def room_for_ended(self) -> int:
         """Return how many ended calls may stay unacknowledged without delaying deliveries."""
-        return self._windows.get(CALLS, 0) // (_DELAYED_SHARE * max(1, len(self._queues[CALLS])))
+        return self._prefetch_by_lane.get(CALLS, 0) // (
+            _DELAYED_SHARE * max(1, len(self._queues[CALLS]))
+        )
 
     def ack_later(self, tags: Sequence[Tag]) -> None:
         """Acknowledge deliveries together with those that follow soon, if the prefetch has room.

@@ -1,9 +1,7 @@
 """What a worker requests of sockets with partitions: messages to store, and calls to run. Pure.
 
-The calls of a socket with `limit`, `fair` or `debounce` are first *held* in the database, and
-*taken* from there in their turn. One worker of the processor, the *intake*, consumes their queues
-and stores them; all workers take them (`commit/held_calls.py`). A *lane* is a subscription with a
-separate prefetch (`consumer.py`).
+One worker of the processor consumes the queues of these sockets and stores the calls; all workers
+take them from the database. `commit/held_calls.py` does both in the committer's thread.
 """
 
 from __future__ import annotations
@@ -12,7 +10,7 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct, structs
 
-from agentd.worker.call.active_call import DOUBTED_AFTER, ActiveCall
+from agentd.worker.call.active_call import SUSPECT_AFTER, ActiveCall
 from agentd.worker.intake.prefetch import MeanDuration
 from agentd.worker.intake.triage import Triage, local_delivery
 from flowctl.model.addresses import QueueName, SocketName, priority_queue, whole_queue
@@ -34,10 +32,10 @@ class Demand(Struct, frozen=True):
     assignment: Assignment | None = None
     accepts: bool = False
     """Whether it accepts calls at all, even if its executors are busy."""
-    window: int = 0
+    max_taken: int = 0
     """How many taken calls it holds at once."""
-    windows: Mapping[str, int] = {}
-    """The same for sockets with a separate lane, by name; their calls are not in `window`."""
+    max_taken_by_socket: Mapping[str, int] = {}
+    """The same for sockets with a separate lane, by name; their calls are not in `max_taken`."""
 
 
 class PartitionIntake:
@@ -59,7 +57,7 @@ class PartitionIntake:
         others = {queue: lane for queue, lane in lanes.items() if queue not in ordered}
         return others | {queue: queue for queue in ordered.keys() & self.queues}
 
-    def windows(self, *, accepts: bool) -> dict[str, int]:
+    def prefetch_by_lane(self, *, accepts: bool) -> dict[str, int]:
         """Return the prefetch of those lanes."""
         assignment = self._demand.assignment
         lengths = held_lengths(assignment) if assignment else {}
@@ -118,12 +116,12 @@ def held_lengths(assignment: Assignment) -> dict[QueueName, int]:
     }
 
 
-def taken_window(pace: MeanDuration, capacity: int) -> int:
+def max_taken_calls(pace: MeanDuration, capacity: int) -> int:
     """Return how many taken calls to hold for executors that run `capacity` calls at once.
 
-    >>> taken_window(MeanDuration(mean=0.2, seen=50), 4)
+    >>> max_taken_calls(MeanDuration(mean=0.2, seen=50), 4)
     4
-    >>> taken_window(MeanDuration(mean=0.01, seen=50), 4)
+    >>> max_taken_calls(MeanDuration(mean=0.01, seen=50), 4)
     24
     """
     return capacity * (1 + int(TAKEN_SECONDS / max(pace.mean, 1e-6)) if pace.known else 1)
@@ -147,7 +145,7 @@ def taken_calls(
             call.place = held.place
             call.has_expired = held.has_expired
             call.redelivered = held.starts > 1
-            call.suspect = held.starts > DOUBTED_AFTER
+            call.suspect = held.starts > SUSPECT_AFTER
             calls.append(call)
         if not triaged.calls:
             unbound.append(held.place)

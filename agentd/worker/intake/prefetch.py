@@ -59,14 +59,14 @@ class MeanDuration:
         return self.seen >= _MEASURED
 
 
-def window(pace: MeanDuration, executors: int, *, stuck: bool = False) -> int:
+def serial_prefetch(pace: MeanDuration, executors: int, *, stuck: bool = False) -> int:
     """Return the prefetch; `stuck` means that every executor is in a long call.
 
-    >>> window(MeanDuration(mean=2.0, seen=50), executors=4)
+    >>> serial_prefetch(MeanDuration(mean=2.0, seen=50), executors=4)
     4
-    >>> window(MeanDuration(mean=0.2, seen=50), executors=4)
+    >>> serial_prefetch(MeanDuration(mean=0.2, seen=50), executors=4)
     5
-    >>> window(MeanDuration(mean=0.001, seen=50), executors=1)
+    >>> serial_prefetch(MeanDuration(mean=0.001, seen=50), executors=1)
     196
     """
     if executors <= 0:
@@ -78,20 +78,22 @@ def window(pace: MeanDuration, executors: int, *, stuck: bool = False) -> int:
     )
 
 
-def shared_window(pace: MeanDuration, concurrency: int) -> int:
+def concurrent_prefetch(pace: MeanDuration, concurrency: int) -> int:
     """Return the prefetch for executors with many calls.
 
     Their calls often end together. The next ones are held already, or they would wait for a commit
     and the broker.
 
-    >>> [shared_window(MeanDuration(mean=mean, seen=50), 500) for mean in (0.001, 0.5, 3.0, 600.0)]
+    >>> means = 0.001, 0.5, 3.0, 600.0
+    >>> [concurrent_prefetch(MeanDuration(mean=mean, seen=50), 500) for mean in means]
     [1024, 1000, 600, 500]
-    >>> shared_window(MeanDuration(), 500)
+    >>> concurrent_prefetch(MeanDuration(), 500)
     501
     """
     share = min(1.0, SHARED_HELD / max(pace.mean, _OVERHEAD)) if pace.known else 0.0
     return max(
-        concurrency + round(concurrency * share), min(window(pace, concurrency), MAX_PREFETCH)
+        concurrency + round(concurrency * share),
+        min(serial_prefetch(pace, concurrency), MAX_PREFETCH),
     )
 
 

@@ -4,9 +4,9 @@ Each priority has its own prefetch, so a worker may hold low calls while the nex
 their way. When a priority may have filled its prefetch, lower calls therefore wait until the broker
 has reported its queues as empty.
 
-The *rank* of a priority is 0 for high, 1 for normal and 2 for low. A *lane* is a group of queues
-that share a prefetch (`consumer.py`). A *count* reads the numbers of ready messages from the
-broker: `holds_back` requests it, `to_count` names the queues, and `report` receives the result.
+`rank` is 0 for the priority high, 1 for normal and 2 for low. The committer counts the ready
+messages at the broker: `holds_back` requests a count, `to_count` names the queues, and `report`
+receives the result.
 """
 
 from __future__ import annotations

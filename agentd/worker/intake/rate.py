@@ -26,7 +26,7 @@ class TokenBucket:
         self.refused_at = -inf
         """When it last kept a call from starting."""
         self._at: float | None = None
-        self._window = 0
+        self._max_prefetch = 0
 
     def wait(self, now: float) -> float:
         """Return the seconds until the next call may start; 0 means now."""
@@ -42,7 +42,7 @@ class TokenBucket:
         self.refused_at = now
         return True
 
-    def window(self, running: int, seconds: float) -> int:
+    def max_prefetch(self, running: int, seconds: float) -> int:
         """Return how many calls to hold in order not to run out within `seconds`.
 
         The value is kept while it is at most twice what is needed: brokers change a prefetch
@@ -51,9 +51,9 @@ class TokenBucket:
         if not self.per_second:
             return sys.maxsize
         needed = running + 1 + int(self.per_second * seconds)
-        if not self._window // 2 <= needed <= self._window:
-            self._window = needed
-        return self._window
+        if not self._max_prefetch // 2 <= needed <= self._max_prefetch:
+            self._max_prefetch = needed
+        return self._max_prefetch
 
     def take(self) -> None:
         """Use the token of one call."""

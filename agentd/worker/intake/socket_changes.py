@@ -1,8 +1,7 @@
 """The changes between two assignments that concern calls which a worker receives. Pure.
 
-An *assignment* has the processor, sockets and plugs that a worker serves. The calls of a socket
-with partitions (`limit`, `fair`, `debounce`) are *held* in the database under the value of a field,
-whose path may name a parameter of the function.
+A held call is stored under the value of a field, and the path of that field may name a parameter of
+the function. So a change of the parameters matters, too.
 """
 
 from __future__ import annotations

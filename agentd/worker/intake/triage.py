@@ -1,8 +1,7 @@
 """Turns deliveries into calls; those that are no new call are acknowledged, returned or refused.
 
-A *route* (`CallRoute`) has all that the calls from one queue need. A *lane* is a subscription with
-a separate prefetch (`consumer.py`). A queue has a further *part* for each other priority that is
-used. `flight` has the calls that the worker holds already.
+Each queue has a `CallRoute`, and a further physical queue (`QUEUE:high`) for each other priority
+that is used. `flight` has the calls that are in the worker already.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The instances of `flowctl dev`, which senders in the same project find without a setting.
 
-An *instance* is a private cluster for one network. While it runs, it holds a lock on the file
-`lock` in its folder, which contains the path of its project.
+`flowctl dev` runs a private cluster for one network. While the cluster runs, it holds a lock on the
+file `lock` in its folder, which contains the path of the project.
 """
 
 from __future__ import annotations

@@ -18,7 +18,7 @@ START_AGENT = "systemctl start flowctl-agentd"
 START_SCHEDULER = "systemctl start flowctl-schedulerd"
 
 
-def notify(*words: str, environ: Mapping[str, str] | None = None) -> bool:
+def notify(*states: str, environ: Mapping[str, str] | None = None) -> bool:
     """Send `words` to systemd; return whether they were delivered."""
     address = (os.environ if environ is None else environ).get("NOTIFY_SOCKET", "")
     if not address.startswith(("/", "@")):
@@ -28,7 +28,7 @@ def notify(*words: str, environ: Mapping[str, str] | None = None) -> bool:
             manager.settimeout(1)
             # A leading @ stands for the zero byte of an abstract socket.
             manager.connect("\0" + address[1:] if address[0] == "@" else address)
-            manager.sendall("\n".join(words).encode())
+            manager.sendall("\n".join(states).encode())
     except OSError:
         return False
     return True

@@ -1,14 +1,14 @@
 """Functions that run at a fixed end of an SSH connection.
 
-Over SSH, a command runs on the *host*. The functions that read or write the user's files and
-variables are marked `on_client`, and run on the *client*, where the command was typed. These reach
+Over SSH, a command runs on the host. The functions that read or write the user's files and
+variables are marked `on_client`, and run on the client, where the command was typed. These reach
 the cluster through functions that are marked `on_host`. Without SSH, the marks have no effect.
 
 Arguments and results travel as JSON, by their annotations. A parameter `session` or `control` does
 not travel: each end passes its own. `flowctl/cli/ssh/` has the connection.
 
 The host chooses the arguments, but must not choose which files of the user are read or written. So
-the client acts only on what is *named*: on its command line, or in a recipe that it has read.
+the client acts only on what is named on its command line, or in a recipe that it has read.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """A fair write lock for SQLite files, and the oldest supported release of SQLite.
 
 Processes that wait for SQLite's own lock sleep and try again, so a busy process could starve the
-others for seconds. Here they wait in the kernel, first for the lock `turn`, then for `write`, so
+others for seconds. Here they wait in the kernel, first for the file `turn`, then for `write`, so
 that a process that has just written cannot overtake the next one. The kernel releases both if a
 process dies. Only fairness depends on this: SQLite still uses its own locks.
 """
@@ -41,7 +41,7 @@ class Gate:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._turn: TimedLock | None = None
+        self._next_writer: TimedLock | None = None
         self._write: TimedLock | None = None
 
     def enter(self, timeout: float) -> None:
@@ -50,11 +50,11 @@ class Gate:
         Raises:
             TimeoutError: another process holds it for too long.
         """
-        turn, write = self._open()
-        if not turn.take(timeout):
+        next_writer, write = self._open()
+        if not next_writer.take(timeout):
             raise TimeoutError(0, "another process holds the write lock for too long")
         entered = write.take(timeout)
-        turn.give()
+        next_writer.give()
         if not entered:
             raise TimeoutError(0, "another process holds the write lock for too long")
 
@@ -65,18 +65,18 @@ class Gate:
 
     def close(self) -> None:
         """Close the files."""
-        for lock in (self._turn, self._write):
+        for lock in (self._next_writer, self._write):
             if lock is not None:
                 lock.close()
-        self._turn = self._write = None
+        self._next_writer = self._write = None
 
     def _open(self) -> tuple[TimedLock, TimedLock]:
-        if self._turn is None or self._write is None:
+        if self._next_writer is None or self._write is None:
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             # If opening the second fails, the first must not be opened again.
-            self._turn = self._turn or TimedLock(self._folder / "turn")
+            self._next_writer = self._next_writer or TimedLock(self._folder / "turn")
             self._write = TimedLock(self._folder / "write")
-        return self._turn, self._write
+        return self._next_writer, self._write
 
 
 class TimedLock:

@@ -1,11 +1,10 @@
 """Names of environments and of their networks. Pure.
 
-The *copy* of the network `shop` in the environment `staging` is the network `shop--staging`.
-Nothing else is stored about an environment. All other networks are *production*, whose name is
-empty in the code.
+In the environment `staging`, the network `shop` is called `shop--staging`. Nothing else is stored
+about an environment. All other networks belong to production, whose name is empty in the code.
 
-A *limit* of an account, a token or a store is the name of a network, or a *pattern* of copies such
-as `*--pr-*`. No pattern covers a network of production.
+An account, a token or a store can be limited to networks by their names, or by a pattern such as
+`*--pr-*`. No pattern covers a network of production.
 """
 
 from __future__ import annotations
@@ -114,7 +113,7 @@ def name_in(name: str, environment: str, *, is_network: bool = False) -> str:
     return pattern.sub(lambda network: in_environment(network[0], environment), name)
 
 
-def originals_first(found: Sequence[T], network_of: Callable[[T], str]) -> list[T]:
+def originals_first(objects: Sequence[T], network_of: Callable[[T], str]) -> list[T]:
     """Return the objects of production among those with one short name, or else all.
 
     A name that is unique in production must not become ambiguous when a copy is applied.
@@ -122,7 +121,9 @@ def originals_first(found: Sequence[T], network_of: Callable[[T], str]) -> list[
     >>> originals_first(["shop--staging", "shop"], str), originals_first(["shop--staging"], str)
     (['shop'], ['shop--staging'])
     """
-    return [one for one in found if not environment_of(network_of(one))] or list(found)
+    return [
+        candidate for candidate in objects if not environment_of(network_of(candidate))
+    ] or list(objects)
 
 
 def title_of(environment: str) -> str:

@@ -1,11 +1,11 @@
 """The embedded broker: the guarantees of RabbitMQ on one machine, without a server.
 
 Any number of processes use one SQLite file. The modules: `file` (tables), `rows` (operations on
-messages), `writer` (group commit), `sessions` (liveness), `consumers` (held messages) and
+messages), `writer` (group commit), `sessions` (liveness), `consumers` (reserved messages) and
 `delivery_thread`.
 
-No server does the periodic work. So operations on queues first *catch up*: they return the messages
-of dead consumers, and move expired ones.
+No server does the periodic work. So each operation on queues first returns the messages of dead
+consumers, and moves expired messages.
 """
 
 from __future__ import annotations

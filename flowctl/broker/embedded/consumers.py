@@ -1,11 +1,11 @@
 """The consumers of one embedded broker object: what each holds, and which tags are void.
 
-At the end of each transaction, the writer *claims* messages for the subscriptions with room: it
-marks their rows as held by this object's *session*. The delivery thread then passes the messages to
-their callbacks. An *offer* is a message that a sender hands over directly; it has no row.
+At the end of each transaction, the writer reserves messages for the subscriptions with room: it
+marks their rows with the session of this object (`sessions.py`). The delivery thread then passes
+the messages to the callbacks. An `Offer` comes directly from a sender, and has no row.
 
-The *tag* of a delivery is the present `generation` and the number of the message. When the session
-is lost, others may get its messages, so the generation rises: earlier tags are *void*, and their
+A `Tag` has the present `generation` and the number of the message. When the session is lost, other
+consumers may get its messages. The generation then rises, which makes earlier tags void: their
 acknowledgements are ignored.
 """
 
@@ -20,7 +20,7 @@ from functools import partial
 from flowctl.broker.base import Broken, Delivery, QueueSpec
 from flowctl.broker.embedded import queues, rows, sessions
 from flowctl.broker.embedded.offer_receiver import Offer, OfferReceiver
-from flowctl.broker.embedded.rows import Claimed, Transaction
+from flowctl.broker.embedded.rows import ReservedMessage, Transaction
 from flowctl.broker.embedded.writer import Writer
 from flowctl.errors import BrokerUnavailable, FlowError
 from flowctl.model.addresses import QueueName
@@ -33,8 +33,8 @@ Tag = tuple[int, int]
 class EmbeddedSubscription:
     """One consumer; what it holds is guarded by the lock of `Consumers`."""
 
-    def __init__(self, home: Consumers, number: int, on_delivery: OnDelivery) -> None:
-        self._home = home
+    def __init__(self, consumers: Consumers, number: int, on_delivery: OnDelivery) -> None:
+        self._consumers = consumers
         self.number = number
         self.on_delivery = on_delivery
         self.on_state: OnState | None = None
@@ -43,10 +43,10 @@ class EmbeddedSubscription:
         """The spec of each queue by name; None if the queue was never found."""
         self.queue_ids: dict[int, QueueName] = {}
         self.unacked: set[int] = set()
-        self.more = True
+        self.may_have_messages = True
         """Whether its queues may hold messages that were not checked yet."""
-        self.is_claiming = False
-        """Whether a transaction claims messages for it."""
+        self.is_reserving = False
+        """Whether a transaction reserves messages for it."""
         self.closed = False
         self.calling = threading.RLock()
         """Held while a callback runs, so that none runs after `close`."""
@@ -59,36 +59,36 @@ class EmbeddedSubscription:
     @property
     def is_drained(self) -> bool:
         """Whether it has received all messages of its queues of which it was notified."""
-        return not (self.more or self.is_claiming)
+        return not (self.may_have_messages or self.is_reserving)
 
     def add(self, queues: Iterable[QueueName]) -> None:
         """Consume from these queues as well; missing ones are looked up periodically."""
-        self._home.writer.submit(partial(self._home.add, self, list(queues)))
+        self._consumers.writer.submit(partial(self._consumers.add, self, list(queues)))
 
     def drop(self, queues: Iterable[QueueName]) -> None:
         """Stop consuming from these queues."""
-        self._home.writer.submit(partial(self._home.drop, self, set(queues)))
+        self._consumers.writer.submit(partial(self._consumers.drop, self, set(queues)))
 
     def window(self, prefetch: int, *, is_busy: bool = False) -> None:
         """Set the prefetch; a pause costs nothing here, whatever its reason."""
-        self._home.resize(self, prefetch)
+        self._consumers.resize(self, prefetch)
 
     def ack(self, tags: Sequence[Tag]) -> None:
         """Acknowledge deliveries."""
-        self._home.end(self, tags, is_acknowledged=True)
+        self._consumers.end(self, tags, is_acknowledged=True)
 
     def nack(self, tags: Sequence[Tag]) -> None:
         """Return deliveries to their queues."""
-        self._home.end(self, tags, is_acknowledged=False)
+        self._consumers.end(self, tags, is_acknowledged=False)
 
     def flush(self) -> None:
-        """Wait until earlier acks and returns are written, and claimed messages are delivered."""
-        self._home.writer.call(_no_op)
-        self._home.wait_for_delivery()
+        """Wait until earlier acks and returns are written, and reserved messages are delivered."""
+        self._consumers.writer.call(_no_op)
+        self._consumers.wait_for_delivery()
 
     def close(self) -> None:
         """Stop consuming and return unacknowledged deliveries."""
-        self._home.close_one(self)
+        self._consumers.close_one(self)
         # A callback that hangs must not block this thread.
         if self.calling.acquire(timeout=5.0):
             self.calling.release()
@@ -104,10 +104,10 @@ class Consumers:
         self._lock = threading.RLock()
         self._subscriptions: dict[int, EmbeddedSubscription] = {}
         self._numbers = 0
-        self._turn = 0
-        self._outbox: list[tuple[EmbeddedSubscription, int, list[Claimed]]] = []
+        self._rotation = 0
+        self._undelivered: list[tuple[EmbeddedSubscription, int, list[ReservedMessage]]] = []
         self.flushes: deque[threading.Event] = deque()
-        """The delivery thread sets each event after it has passed on the earlier claims."""
+        """The delivery thread sets each event after it has passed on the earlier reservations."""
         self.generation = 0
         """Incremented whenever all tags become void."""
         self.session = 0
@@ -145,7 +145,7 @@ class Consumers:
         subscription.prefetch = prefetch
         subscription.on_state = on_state
         try:
-            self.writer.call(partial(self.add, subscription, queues, must=True))
+            self.writer.call(partial(self.add, subscription, queues, must_exist=True))
         except FlowError:
             subscription.close()
             raise
@@ -163,7 +163,7 @@ class Consumers:
         """Set the prefetch of a subscription."""
         with self._lock:
             subscription.prefetch = prefetch
-            subscription.more = True
+            subscription.may_have_messages = True
         if self._with_room():
             self.writer.submit(_no_op, sync=False)
 
@@ -180,16 +180,15 @@ class Consumers:
             subscription.unacked.difference_update(held)
             session = self.session
         ids = self._offers.end(held, is_acknowledged=is_acknowledged)
-        # Offers have no rows, but waiting messages need a transaction that claims them for the free
-        # places.
-        if session and (ids or (held and subscription.more)):
+        # Offers have no rows, but waiting messages need a transaction that reserves them.
+        if session and (ids or (held and subscription.may_have_messages)):
             act = rows.remove_done if is_acknowledged else rows.release
             self.writer.submit(lambda tx: act(tx, session, ids), sync=False)
 
     def hold(self, offer: Offer) -> EmbeddedSubscription | None:
         """Accept an offer for a subscription with room; None if it would overtake messages."""
         with self._lock:
-            if self._outbox or not self.session or self.is_lost:
+            if self._undelivered or not self.session or self.is_lost:
                 return None
             for subscription in self._subscriptions.values():
                 if (
@@ -199,7 +198,7 @@ class Consumers:
                 ):
                     subscription.unacked.add(offer.number)
                     # While it is full, new messages go unnoticed.
-                    subscription.more = not subscription.free
+                    subscription.may_have_messages = not subscription.free
                     self._offers.accept(offer)
                     return subscription
         return None
@@ -218,27 +217,27 @@ class Consumers:
         self.writer.call(lambda tx: _close(tx, session, subscription, ids))
 
     def check_all_queues(self) -> bool:
-        """Claim messages from all queues; for the delivery thread.
+        """Reserve messages from all queues; for the delivery thread.
 
         Return whether a subscription has room for them: then `due` is read as well.
         """
         with self._lock:
             for subscription in self._subscriptions.values():
-                subscription.more = True
+                subscription.may_have_messages = True
         if has_room := bool(self._with_room()):
             self.writer.run_if_idle(_no_op)
         return has_room
 
-    def claim(self, tx: Transaction) -> None:
-        """Claim messages for free places; called by the writer at the end of each transaction."""
+    def reserve(self, tx: Transaction) -> None:
+        """Reserve messages up to the prefetch; the writer calls this last in each transaction."""
         tx.awake = self.session
         if self.session and (with_room := self._with_room(tx.touched)):
-            self._claim_for_all(tx, with_room)
+            self._reserve_for_all(tx, with_room)
         if tx.next_due and (self.due is None or tx.next_due < self.due):
             self.due = tx.next_due
             tx.after.append(self._wake)
 
-    def _claim_for_all(self, tx: Transaction, subscriptions: list[EmbeddedSubscription]) -> None:
+    def _reserve_for_all(self, tx: Transaction, subscriptions: list[EmbeddedSubscription]) -> None:
         if not sessions.is_present(tx, self.session):
             self.is_lost = True
             tx.after.append(self._wake)
@@ -249,17 +248,17 @@ class Consumers:
             due = rows.next_due_time(tx)
         tx.plan(due)
         for subscription in subscriptions:
-            self._claim_for(tx, subscription)
+            self._reserve_for(tx, subscription)
 
-    def take(self) -> list[tuple[EmbeddedSubscription, int, list[Claimed]]]:
-        """Return what was claimed and not delivered: subscription, generation, messages."""
+    def take(self) -> list[tuple[EmbeddedSubscription, int, list[ReservedMessage]]]:
+        """Return what was reserved and not delivered: subscription, generation, messages."""
         with self._lock:
-            taken = self._outbox
-            self._outbox = []
+            taken = self._undelivered
+            self._undelivered = []
         return taken
 
     def wait_for_delivery(self) -> None:
-        """Wait until the claimed messages are passed to their callbacks, unless one hangs."""
+        """Wait until the reserved messages are passed to their callbacks, unless one hangs."""
         self.flushes.append(done := threading.Event())
         self._wake()
         done.wait(1.0)
@@ -271,7 +270,7 @@ class Consumers:
             self.session = 0
             self.is_lost = False
             self.generation += 1
-            self._outbox.clear()
+            self._undelivered.clear()
             for subscription in self._subscriptions.values():
                 subscription.unacked.clear()
         return session
@@ -305,46 +304,49 @@ class Consumers:
                 self.entering = 0
 
     def _with_room(self, touched: Iterable[int] = ()) -> list[EmbeddedSubscription]:
-        """Return the subscriptions that have free places and may have messages to claim."""
+        """Return the subscriptions that have room and may have messages to reserve."""
         with self._lock:
             return [
                 subscription
                 for subscription in self._subscriptions.values()
                 if subscription.free
-                and (subscription.more or not subscription.queue_ids.keys().isdisjoint(touched))
+                and (
+                    subscription.may_have_messages
+                    or not subscription.queue_ids.keys().isdisjoint(touched)
+                )
             ]
 
-    def _claim_for(self, tx: Transaction, subscription: EmbeddedSubscription) -> None:
+    def _reserve_for(self, tx: Transaction, subscription: EmbeddedSubscription) -> None:
         with self._lock:
             capacity = subscription.free
             generation = self.generation
-            # Before claiming, so that a notification that arrives meanwhile is not lost.
-            subscription.more = not capacity
-            subscription.is_claiming = True
-            self._turn += 1
-        claimed = rows.claim(tx, self.session, subscription.number, capacity, self._turn)
+            # Before reserving, so that a notification that arrives meanwhile is not lost.
+            subscription.may_have_messages = not capacity
+            subscription.is_reserving = True
+            self._rotation += 1
+        reserved = rows.reserve(tx, self.session, subscription.number, capacity, self._rotation)
         tx.flush()
-        if claimed:
-            full = len(claimed) == capacity
-            tx.after.append(partial(self._add_delivery, subscription, generation, claimed, full))
-        tx.after.append(partial(setattr, subscription, "is_claiming", False))
+        if reserved:
+            full = len(reserved) == capacity
+            tx.after.append(partial(self._add_delivery, subscription, generation, reserved, full))
+        tx.after.append(partial(setattr, subscription, "is_reserving", False))
 
     def _add_delivery(
         self,
         subscription: EmbeddedSubscription,
         generation: int,
-        claimed: list[Claimed],
+        reserved: list[ReservedMessage],
         full: bool,
     ) -> None:
-        ids = [message.id for message in claimed]
+        ids = [message.id for message in reserved]
         with self._lock:
             if generation != self.generation:
                 return
             session = self.session
             if not subscription.closed:
                 subscription.unacked.update(ids)
-                subscription.more |= full
-                self._outbox.append((subscription, generation, claimed))
+                subscription.may_have_messages |= full
+                self._undelivered.append((subscription, generation, reserved))
         if subscription.closed:
             with suppress(BrokerUnavailable):
                 self.writer.submit(lambda tx: rows.release(tx, session, ids))
@@ -355,16 +357,18 @@ class Consumers:
         subscription: EmbeddedSubscription,
         names: Sequence[QueueName],
         tx: Transaction,
-        must: bool = False,
+        must_exist: bool = False,
     ) -> None:
-        """Add queues to a subscription; if they `must` exist, a missing one is an error."""
+        """Add queues to a subscription; with `must_exist`, a missing queue is an error."""
         queues.declare_missing(tx, [self.specs[name] for name in names if name in self.specs])
-        queue_rows = [row for name in names if (row := tx.find(name) if must else tx.queue(name))]
+        queue_rows = [
+            row for name in names if (row := tx.find(name) if must_exist else tx.queue(name))
+        ]
         with self._lock:
             subscription.queues |= dict.fromkeys(names)
             subscription.queues |= {row.spec.name: row.spec for row in queue_rows}
             subscription.queue_ids |= {row.id: row.spec.name for row in queue_rows}
-            subscription.more = True
+            subscription.may_have_messages = True
         if self.session and sessions.is_present(tx, self.session):
             sessions.add_consumer(
                 tx, self.session, subscription.number, [row.id for row in queue_rows]
@@ -393,4 +397,4 @@ def _close(
 
 
 def _no_op(tx: Transaction) -> None:
-    """Do nothing; messages are claimed at the end of every transaction."""
+    """Do nothing; messages are reserved at the end of every transaction."""

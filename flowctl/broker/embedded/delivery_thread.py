@@ -4,9 +4,8 @@ It sleeps until messages or offers arrive, a delayed message is due, or a second
 second it checks for dead or hung sessions and for deleted queues and files, so a lost notification
 only causes a delay.
 
-`sessions.py` defines session, `consumers.py` claim, tag and generation, and `offer_sender.py`
-offers. If others have removed the session as hung, or one of its queues was deleted, the session is
-*lost*: its tags become void and a new one is opened, as after a reconnect to RabbitMQ.
+If another process has removed the session as hung, or one of the session's queues was deleted, the
+tags become void and a new session is opened, as after a reconnect to RabbitMQ.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ from flowctl.broker.embedded.consumers import Consumers, EmbeddedSubscription
 from flowctl.broker.embedded.file import translate_errors, unpack
 from flowctl.broker.embedded.offer_receiver import Offer, OfferReceiver
 from flowctl.broker.embedded.reader import Reader, read_queues
-from flowctl.broker.embedded.rows import Claimed
+from flowctl.broker.embedded.rows import ReservedMessage
 from flowctl.broker.embedded.writer import Writer
 from flowctl.errors import BrokerUnavailable, Malformed
 from flowctl.model.addresses import QueueName
@@ -72,7 +71,7 @@ class DeliveryThread:
         self._waker = Waker()
         self.offers = OfferReceiver(writer, clock)
         self.consumers = Consumers(writer, self.offers, self.wake)
-        writer.claims = self.consumers.claim
+        writer.reserve_messages = self.consumers.reserve
         self._presence: sessions.Presence | None = None
         self._thread: threading.Thread | None = None
         self._starting = threading.Lock()
@@ -84,8 +83,8 @@ class DeliveryThread:
         self._renewed_at = 0.0
         self._due_job: Future[None] | None = None
         self._next_tick = 0.0
-        self._claiming = 0
-        """The ID of the thread while it claims messages after a notification."""
+        self._reserving = 0
+        """The ID of the thread while it reserves messages after a notification."""
 
     def start(self) -> None:
         """Open the session and start the thread, unless it runs.
@@ -103,7 +102,7 @@ class DeliveryThread:
 
     def wake(self) -> None:
         """Wake the thread."""
-        if threading.get_ident() == self._claiming:
+        if threading.get_ident() == self._reserving:
             return  # it looks for deliveries and due messages next
         self._waker.wake()
 
@@ -141,7 +140,7 @@ class DeliveryThread:
                 self._leave_presence()
 
     def _sleep(self) -> list[Offer]:
-        """Wait for something to do, and claim new messages; return the new offers."""
+        """Wait for something to do, and reserve new messages; return the new offers."""
         poller = select.poll()
         poller.register(self._waker, select.POLLIN)
         for descriptor in self.offers.descriptors():
@@ -158,9 +157,9 @@ class DeliveryThread:
             self._waker.drain()
         offers = self.offers.read(ready)
         if notifications in ready and self._drain_wakeups():
-            self._claiming = threading.get_ident()
+            self._reserving = threading.get_ident()
             has_room = self.consumers.check_all_queues()
-            self._claiming = 0
+            self._reserving = 0
             if not has_room:
                 self._check_due()
         return offers
@@ -181,12 +180,12 @@ class DeliveryThread:
 
     def _deliver(self) -> None:
         flushes = len(self.consumers.flushes)
-        for subscription, generation, claimed in self.consumers.take():
+        for subscription, generation, reserved in self.consumers.take():
             # A message may repeat an offer. The consumer acknowledges it as a duplicate, so the
             # offer must be durable.
             self.offers.write_all()
             self._pass_on(
-                subscription, generation, [_read(generation, message) for message in claimed]
+                subscription, generation, [_read(generation, message) for message in reserved]
             )
         for _ in range(flushes):
             self.consumers.flushes.popleft().set()
@@ -358,17 +357,17 @@ def _notify(subscription: EmbeddedSubscription, connected: bool, why: str) -> No
             subscription.on_state(connected, why)
 
 
-def _read(generation: int, claimed: Claimed) -> Delivery | Broken:
-    """Decode a claimed message."""
-    tag = (generation, claimed.id)
+def _read(generation: int, reserved: ReservedMessage) -> Delivery | Broken:
+    """Decode a reserved message."""
+    tag = (generation, reserved.id)
     try:
-        message = unpack(claimed.properties, claimed.body)
+        message = unpack(reserved.properties, reserved.body)
     except Malformed as error:
-        return Broken(tag=tag, queue=claimed.queue, body=claimed.body, reason=str(error))
+        return Broken(tag=tag, queue=reserved.queue, body=reserved.body, reason=str(error))
     return Delivery(
         tag=tag,
-        queue=claimed.queue,
+        queue=reserved.queue,
         message=message,
-        redelivered=claimed.deliveries > 0,
-        deliveries=claimed.deliveries,
+        redelivered=reserved.deliveries > 0,
+        deliveries=reserved.deliveries,
     )

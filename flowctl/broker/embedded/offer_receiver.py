@@ -1,7 +1,7 @@
 """Receives the messages that senders offer to a session, and answers each offer once.
 
-An *offer* is a message that a waiting sender hands directly to its consumer, to save the
-transactions of a publish (`offer_sender.py`). A *session* is the consumers of one broker object.
+A sender that waits for the result hands its message directly to the consumer, to save the
+transactions of a publish (`offer_sender.py`).
 
 An accepted message is delivered before it is in the file. It is confirmed when the consumer replies
 to it or acknowledges it. After `STORE_AFTER` it is written as a message that the session holds, and

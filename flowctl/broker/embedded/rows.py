@@ -1,10 +1,10 @@
 """Operations of the embedded broker on messages, each inside an open transaction.
 
 Only this module changes the counters of queues: every function that moves a message between ready,
-held and delayed counts it, and `Transaction.flush` writes the sums.
+reserved and delayed counts it, and `Transaction.flush` writes the sums.
 
-A message is *held*, and counts as `unacked`, from when a session (`sessions.py`) *claims* it until
-the session acknowledges or returns it. `file.py` describes the tables.
+A message counts as `unacked` from when a session reserves the message until the session
+acknowledges or returns it. `file.py` describes the tables.
 """
 
 from __future__ import annotations
@@ -44,8 +44,8 @@ class NewMessage(Struct, frozen=True, kw_only=True):
     body: bytes
 
 
-class Claimed(Struct, frozen=True, kw_only=True):
-    """A message that was claimed by a session."""
+class ReservedMessage(Struct, frozen=True, kw_only=True):
+    """A message that was reserved by a session."""
 
     id: int
     queue: QueueName
@@ -165,30 +165,32 @@ def insert_held(tx: Transaction, session: int, row: int, queue: QueueRow, new: N
     tx.count("unacked", queue.id, 1)
 
 
-def claim(tx: Transaction, session: int, number: int, remaining: int, turn: int) -> list[Claimed]:
-    """Claim up to `remaining` messages for a consumer, equally from its queues, oldest first.
+def reserve(
+    tx: Transaction, session: int, number: int, remaining: int, rotation: int
+) -> list[ReservedMessage]:
+    """Reserve up to `remaining` messages for a consumer, equally from its queues, oldest first.
 
-    `number` is the consumer within its session. `turn` rotates the queue that is served first.
+    `number` is the consumer within its session. `rotation` selects the first queue.
     """
     queues = tx.execute(
         "SELECT q.id, q.name FROM consumer c JOIN queue q ON q.id = c.queue"
         " WHERE c.session = ? AND c.number = ? AND q.ready > 0 ORDER BY q.id",
         (session, number),
     ).fetchall()
-    turn = turn % len(queues) if queues else 0
-    queues = queues[turn:] + queues[:turn]
-    claimed: list[Claimed] = []
+    rotation = rotation % len(queues) if queues else 0
+    queues = queues[rotation:] + queues[:rotation]
+    reserved: list[ReservedMessage] = []
     while queues and remaining:
         share = max(1, remaining // len(queues))
         not_exhausted = []
         for queue in queues:
-            from_queue = _claim_from(tx, session, queue, min(share, remaining))
-            claimed += from_queue
+            from_queue = _reserve_from(tx, session, queue, min(share, remaining))
+            reserved += from_queue
             remaining -= len(from_queue)
             if len(from_queue) == share:
                 not_exhausted.append(queue)
         queues = not_exhausted
-    return claimed
+    return reserved
 
 
 def remove_done(tx: Transaction, session: int, ids: Sequence[int]) -> None:
@@ -273,9 +275,9 @@ def _expiry(tx: Transaction, spec: QueueSpec) -> float | None:
     return tx.now + spec.ttl if spec.ttl else None
 
 
-def _claim_from(
+def _reserve_from(
     tx: Transaction, session: int, queue: tuple[int, QueueName], remaining: int
-) -> list[Claimed]:
+) -> list[ReservedMessage]:
     rows = tx.execute(
         "SELECT m.id, m.deliveries, c.properties, c.body FROM message m"
         f" JOIN content c ON c.id = m.id WHERE m.owner = {READY} AND m.queue = ?"
@@ -292,7 +294,9 @@ def _claim_from(
     tx.count("ready", queue[0], -len(rows))
     tx.count("unacked", queue[0], len(rows))
     return [
-        Claimed(id=row[0], queue=queue[1], deliveries=row[1], properties=row[2], body=row[3])
+        ReservedMessage(
+            id=row[0], queue=queue[1], deliveries=row[1], properties=row[2], body=row[3]
+        )
         for row in rows
     ]
 

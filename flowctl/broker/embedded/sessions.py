@@ -7,8 +7,7 @@ A session locks a file beside the database: the kernel releases the lock when th
 hung process keeps its lock, so there is a lease as well. Sleeping sessions are woken through
 datagram sockets named after them.
 
-An *offer* is a message that a sender hands directly to the only consumer of its queue
-(`offer_sender.py`). Offers arrive on a socket beside the lock file, so only those who may write to
+Offers (`offer_sender.py`) arrive on a socket beside the lock file, so only users who may write to
 the broker can send them.
 """
 

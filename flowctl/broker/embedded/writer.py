@@ -1,13 +1,12 @@
 """The thread of an embedded broker that writes; it groups pending jobs into transactions.
 
 Syncing a commit to disk takes longer than its statements, so all jobs that arrive during a commit
-go into the next one. Claims and acknowledgements do not wait for the sync: they survive the death
+go into the next one. Reservations and acks do not wait for the sync: they survive the death
 of any process, and are synced after at most `SYNC_DELAY` seconds. A power cut may undo them, and
 the messages are redelivered.
 
-A *claim* assigns ready messages to a consumer of this process (`consumers.py`). A job that raises a
-`FlowError` keeps its changes, as a publish does of which some messages are refused. Any other
-exception rolls the transaction back.
+A job that raises a `FlowError` keeps its changes, for example a publish in which some messages are
+refused. Any other exception rolls the transaction back.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ from flowctl.errors import BrokerUnavailable, FlowError, Unsynced
 MAX_JOBS = 64
 """Maximum jobs in one transaction, so that other processes get their turn."""
 SYNC_DELAY = 0.05
-"""Maximum seconds that claims and acknowledgements stay unsynced while more of them arrive."""
+"""Maximum seconds that reservations and acks stay unsynced while more of them arrive."""
 TIMEOUT = 30.0
 """Default timeout of a job in seconds."""
 RETRY_DELAY = 0.5
@@ -93,8 +92,8 @@ class Writer(FileUser):
         """The job that runs now; after an error outside a job it is None, and all jobs fail."""
         self._waker = SessionWaker()
         self._gate = Gate(sessions_folder(path))
-        self.claims: Callable[[Transaction], None] = _claim_nothing
-        """Called at the end of every transaction to claim messages for this process's consumers."""
+        self.reserve_messages: Callable[[Transaction], None] = _reserve_nothing
+        """Called at the end of every transaction to reserve messages for the consumers."""
 
     def submit(
         self, work: Callable[[Transaction], T], timeout: float = inf, *, sync: bool = True
@@ -248,7 +247,7 @@ class Writer(FileUser):
                     self._doing.error = BrokerUnavailable(f"embedded broker {self._path} is busy")
             self._doing = None
             tx.flush()
-            self.claims(tx)
+            self.reserve_messages(tx)
             tx.flush()
             waiting = sessions_to_wake(tx)
             connection.execute("COMMIT")
@@ -320,8 +319,8 @@ class Writer(FileUser):
                 self._changed.wait(RETRY_DELAY)
 
 
-def _claim_nothing(tx: Transaction) -> None:
-    """Claim nothing: this process has no consumers."""
+def _reserve_nothing(tx: Transaction) -> None:
+    """Reserve nothing: this process has no consumers."""
 
 
 def _start(job: Job) -> bool:

@@ -1,16 +1,15 @@
 """Subscriptions: one channel each, deliveries in batches, merged acks.
 
-The prefetch is shared among the queues (see `prefetch`). Deliveries beyond it are held here until
-there is room: at most one per idle queue, and those in transit when the prefetch was reduced. They
-count as unacknowledged, and are returned as soon as deliveries are paused. A pause cancels all
-consumers, unless the receiver is only *busy*.
+The prefetch is shared among the queues (`prefetch.py`). Deliveries beyond the prefetch are buffered
+here until there is room: at most one per idle queue, and those in transit when the prefetch was
+reduced. They count as unacknowledged, and are returned as soon as deliveries are paused. A pause
+cancels all consumers, unless the receiver sets `is_busy`.
 
 A quorum queue delivers returned messages in the order of their return, so they are returned oldest
 first. It still shuffles them if there are more than about 32 at once.
 
-A *flow* is one queue with its consumers (`QueueConsumers`), and the *intake* is the unacknowledged
-deliveries (`window.py`). Each new channel begins a *generation*; the broker redelivers the messages
-of earlier ones, so their tags are ignored.
+Each new channel increases `_generation`. The broker redelivers the messages of earlier channels, so
+tags of an earlier generation are ignored.
 """
 
 from __future__ import annotations
@@ -75,22 +74,22 @@ class RabbitSubscription:
         self._topology = topology
         self._on_delivery = on_delivery
         self._on_state = on_state
-        self._flows = SubscriptionConsumers(name or new_id()[-8:])
-        self._intake = self.deliveries = TrackedDeliveries(prefetch)
+        self._consumers = SubscriptionConsumers(name or new_id()[-8:])
+        self.deliveries = TrackedDeliveries(prefetch)
         self._refused = RefusedQueues(loop, link, self._permit)
         self._channel: Any = None
         self._generation = 0
         self.closed = False
         self._flushing = False
         self._lost = False
-        self._short = False
+        self._is_below_share = False
         """Whether a queue has less than its share, as while ended consumers still use some."""
         self._is_busy = False
         """Whether a closed window opens again when the receiver has room."""
         self._awaiting = 0
         """The number of drops and pauses that still wait in `_await_returns`."""
-        self._todo: list[tuple[bool, _Tags]] = []
-        self._todo_lock = Lock()
+        self._pending_acks: list[tuple[bool, _Tags]] = []
+        self._pending_acks_lock = Lock()
         self.subscribed = Event()
         """Set once every queue of the beginning is consumed or was found missing."""
         self.fault: FlowError | None = None
@@ -98,7 +97,7 @@ class RabbitSubscription:
     def begin(self, queues: Iterable[QueueName]) -> None:
         """Start consuming; call it in the loop's thread."""
         for queue in queues:
-            self._flows.by_queue[queue] = QueueConsumers(queue)
+            self._consumers.by_queue[queue] = QueueConsumers(queue)
         self._link.on_up.append(self._on_up)
         self._link.on_down.append(self._on_down)
         self._loop.later(CALM, self._tick)
@@ -142,7 +141,7 @@ class RabbitSubscription:
 
     def count_unacked(self) -> dict[QueueName, int]:
         """Return the number of unsettled deliveries by queue; call it in the loop's thread."""
-        return dict(self._intake.per_queue)
+        return dict(self.deliveries.per_queue)
 
     # ---------------------------------------------------------------- connection and channel
 
@@ -163,8 +162,8 @@ class RabbitSubscription:
         if self._lost and not self._refused:
             self._lost = False
             self._notify(True, "reconnected")
-        for flow in list(self._flows.by_queue.values()):
-            self._seek(flow)
+        for consumers in list(self._consumers.by_queue.values()):
+            self._seek(consumers)
         self._check_subscribed()
 
     def _on_down(self, why: str) -> None:
@@ -187,23 +186,25 @@ class RabbitSubscription:
     def _forget(self, why: str) -> None:
         """Mark all deliveries as void: the broker redelivers them."""
         self._channel = None
-        self._intake.clear()
-        self._flows.clear()
+        self.deliveries.clear()
+        self._consumers.clear()
         if not self.closed:
             self._lost = True
             self._notify(False, why)
 
     def _on_cancel(self, frame: Any) -> None:
         """Handle a cancel by the broker: the queue was deleted, or moved to another node."""
-        flow = self._flows.end_consumer(frame.method.consumer_tag)
+        consumers = self._consumers.end_consumer(frame.method.consumer_tag)
         self._give_back()
-        if flow is not None:
-            self._seek(flow, f'the broker ended the consumer of "{flow.queue}"', cancelled=True)
+        if consumers is not None:
+            self._seek(
+                consumers, f'the broker ended the consumer of "{consumers.queue}"', cancelled=True
+            )
 
     def _on_over(self, frame: Any) -> None:
-        self._flows.over(frame.method.consumer_tag)
+        self._consumers.over(frame.method.consumer_tag)
         self._give_back()
-        if self._short and not self.closed:
+        if self._is_below_share and not self.closed:
             self._share_out()
 
     def _notify(self, connected: bool, why: str) -> None:
@@ -215,99 +216,114 @@ class RabbitSubscription:
 
     # ---------------------------------------------------------------- queues
 
-    def _seek(self, flow: QueueConsumers, why: str = "", *, cancelled: bool = False) -> None:
+    def _seek(self, consumers: QueueConsumers, why: str = "", *, cancelled: bool = False) -> None:
         """Make sure that the queue exists, then consume from it."""
-        if flow.is_looked_up or self._channel is None:
+        if consumers.is_looked_up or self._channel is None:
             return
-        flow.is_looked_up = True
-        if flow.queue in self._refused:
+        consumers.is_looked_up = True
+        if consumers.queue in self._refused:
             return
         generation = self._generation
 
         def on_found(exists: bool | None, error: Exception | None) -> None:
             if generation == self._generation and self._channel is not None:
-                flow.is_looked_up = False
-                self._on_found(flow, bool(exists), error, why)
+                consumers.is_looked_up = False
+                self._on_found(consumers, bool(exists), error, why)
 
-        spec = self._topology.specs.get(flow.queue)
-        ScriptRunner(self._link.connection, ensure(flow.queue, spec, cancelled=cancelled), on_found)
+        spec = self._topology.specs.get(consumers.queue)
+        ScriptRunner(
+            self._link.connection, ensure(consumers.queue, spec, cancelled=cancelled), on_found
+        )
 
     def _on_found(
-        self, flow: QueueConsumers, exists: bool, error: Exception | None, why: str
+        self, consumers: QueueConsumers, exists: bool, error: Exception | None, why: str
     ) -> None:
-        if self._flows.by_queue.get(flow.queue) is not flow:
+        if self._consumers.by_queue.get(consumers.queue) is not consumers:
             return
         if exists:
-            if why or flow.is_reported:
-                self._notify(True, f"{why or flow.queue}; consuming again")
-            flow.is_reported = False
+            if why or consumers.is_reported:
+                self._notify(True, f"{why or consumers.queue}; consuming again")
+            consumers.is_reported = False
             self._share_out()
         else:
-            self._on_missing(flow, error, why)
+            self._on_missing(consumers, error, why)
         self._check_subscribed()
 
-    def _on_missing(self, flow: QueueConsumers, error: Exception | None, why: str) -> None:
+    def _on_missing(self, consumers: QueueConsumers, error: Exception | None, why: str) -> None:
         if not self.subscribed.is_set():
             fault = error if isinstance(error, FlowError) else None
-            self.fault = self.fault or fault or NotFound("queue", flow.queue)
-            del self._flows.by_queue[flow.queue]
+            self.fault = self.fault or fault or NotFound("queue", consumers.queue)
+            del self._consumers.by_queue[consumers.queue]
             return
-        if not flow.is_reported:
-            flow.is_reported = True
-            self._notify(True, f"{why or 'waiting'}: {error or NotFound('queue', flow.queue)}")
-        self._loop.later(MISSING_PAUSE, lambda: self._seek(flow))
+        if not consumers.is_reported:
+            consumers.is_reported = True
+            self._notify(True, f"{why or 'waiting'}: {error or NotFound('queue', consumers.queue)}")
+        self._loop.later(MISSING_PAUSE, lambda: self._seek(consumers))
 
     def _check_subscribed(self) -> None:
-        flows = self._flows.by_queue.values()
-        if not any(flow.is_looked_up and flow.queue not in self._refused for flow in flows):
+        all_consumers = self._consumers.by_queue.values()
+        if not any(
+            consumers.is_looked_up and consumers.queue not in self._refused
+            for consumers in all_consumers
+        ):
             self.subscribed.set()
 
     def _permit(self, queue: QueueName) -> None:
         """Consume from a queue that was refused before."""
-        if (flow := self._flows.by_queue.get(queue)) is not None:
-            flow.is_looked_up = False
-            self._seek(flow, why=f'permission to read "{queue}" was granted')
+        if (consumers := self._consumers.by_queue.get(queue)) is not None:
+            consumers.is_looked_up = False
+            self._seek(consumers, why=f'permission to read "{queue}" was granted')
 
     def _share_out(self, *, eager: bool = True) -> None:
         """Assign each queue its share of the prefetch; unless `eager`, only on large changes."""
         if self._channel is None or not self._channel.is_open:
             return
-        self._short = False
-        if self._is_busy and not self._intake.window:
-            self._flows.while_busy(self._channel, self._intake, self._intake.held_queues())
+        self._is_below_share = False
+        if self._is_busy and not self.deliveries.window:
+            self._consumers.while_busy(
+                self._channel, self.deliveries, self.deliveries.buffered_queues()
+            )
             return
-        ready = [flow for flow in self._flows.by_queue.values() if not flow.is_looked_up]
-        active = [flow.queue for flow in ready if flow.active]
-        allotted = shares(self._intake.window, [flow.queue for flow in ready], active)
-        for flow in ready:
-            share = allotted[flow.queue]
+        ready = [
+            consumers
+            for consumers in self._consumers.by_queue.values()
+            if not consumers.is_looked_up
+        ]
+        active = [consumers.queue for consumers in ready if consumers.active]
+        allotted = shares(self.deliveries.window, [consumers.queue for consumers in ready], active)
+        for consumers in ready:
+            share = allotted[consumers.queue]
             least = 1 if eager else max(1, share // 4)
-            self._flows.grant(self._channel, flow, share, self._intake, least=least)
-            self._short |= flow.granted < share
+            self._consumers.grant(self._channel, consumers, share, self.deliveries, least=least)
+            self._is_below_share |= consumers.granted < share
 
     def _tick(self) -> None:
         if self.closed:
             return
         self._loop.later(CALM, self._tick)
-        flows = self._flows.by_queue.values()
-        if not (self._short or self._intake.unacked or any(flow.active for flow in flows)):
+        all_consumers = self._consumers.by_queue.values()
+        if not (
+            self._is_below_share
+            or self.deliveries.unacked
+            or any(consumers.active for consumers in all_consumers)
+        ):
             return  # agents watch thousands of empty queues
-        for flow in flows:
-            flow.active = self._intake.per_queue[flow.queue] > 0
+        for consumers in all_consumers:
+            consumers.active = self.deliveries.per_queue[consumers.queue] > 0
         self._share_out()
 
     def _add(self, queues: Iterable[QueueName]) -> None:
         for queue in queues:
-            if queue not in self._flows.by_queue and not self.closed:
-                flow = self._flows.by_queue[queue] = QueueConsumers(queue)
-                self._seek(flow)
+            if queue not in self._consumers.by_queue and not self.closed:
+                consumers = self._consumers.by_queue[queue] = QueueConsumers(queue)
+                self._seek(consumers)
 
     def _drop(self, queues: set[QueueName]) -> None:
         for queue in queues:
-            flow = self._flows.by_queue.pop(queue, None)
-            if flow is not None and self._channel is not None:
-                self._flows.stop(self._channel, flow)
-        self._intake.park(queues)
+            consumers = self._consumers.by_queue.pop(queue, None)
+            if consumers is not None and self._channel is not None:
+                self._consumers.stop(self._channel, consumers)
+        self.deliveries.park(queues)
         if queues:
             self._await_returns()
         self._give_back()
@@ -315,7 +331,7 @@ class RabbitSubscription:
 
     def _resize(self, prefetch: int, *, is_busy: bool) -> None:
         self._is_busy = is_busy
-        self._intake.window = prefetch
+        self.deliveries.window = prefetch
         if not prefetch:
             self._await_returns()
         self._share_out()
@@ -325,35 +341,35 @@ class RabbitSubscription:
     # ---------------------------------------------------------------- deliveries
 
     def _on_message(self, delivered: Delivered) -> None:
-        queue = self._flows.queue_of(delivered.consumer)
+        queue = self._consumers.queue_of(delivered.consumer)
         delivery = parse_delivery(self._generation, queue, delivered)
-        self._intake.add(delivered.number, queue, delivered.consumer, delivery)
-        flow = self._flows.by_queue.get(queue)
-        if flow is None:
-            self._intake.park({queue})
+        self.deliveries.add(delivered.number, queue, delivered.consumer, delivery)
+        consumers = self._consumers.by_queue.get(queue)
+        if consumers is None:
+            self.deliveries.park({queue})
             self._give_back()
             return
         if self.closed:
             return
-        if self._intake.window == 0:
-            if flow.parts:
+        if self.deliveries.window == 0:
+            if consumers.parts:
                 self._share_out()
             return
-        if not flow.active:
-            flow.active = True
-            if len(self._flows.by_queue) > 1:
+        if not consumers.active:
+            consumers.active = True
+            if len(self._consumers.by_queue) > 1:
                 self._loop.call(self._share_out)
         self._schedule_delivery()
 
     def _schedule_delivery(self) -> None:
         """Pass on deliveries in the thread of the loop: one batch for each read of the socket."""
-        if self._intake.is_holding and not self._flushing:
+        if self.deliveries.has_buffered and not self._flushing:
             self._flushing = True
             self._loop.call(self._deliver)
 
     def _deliver(self) -> None:
         self._flushing = False
-        batch = self._intake.due()
+        batch = self.deliveries.due()
         if batch and not self.closed:
             try:
                 self._on_delivery(batch)
@@ -362,44 +378,44 @@ class RabbitSubscription:
 
     def _later(self, done: bool, tags: _Tags) -> None:
         """Queue acknowledgements (`done`) or returns for the loop's thread."""
-        with self._todo_lock:
-            self._todo.append((done, tags))
-            first = len(self._todo) == 1
+        with self._pending_acks_lock:
+            self._pending_acks.append((done, tags))
+            first = len(self._pending_acks) == 1
         if first:
             self._loop.call(self._flush_acks)
 
     def _flush_acks(self) -> None:
-        with self._todo_lock:
-            todo = self._todo
-            self._todo = []
+        with self._pending_acks_lock:
+            todo = self._pending_acks
+            self._pending_acks = []
         acknowledged = [tag for is_acknowledged, tags in todo if is_acknowledged for tag in tags]
         returned = [tag for is_acknowledged, tags in todo if not is_acknowledged for tag in tags]
         self._acknowledge(acknowledged, requeue=False)
-        if returned and not self._intake.window:
+        if returned and not self.deliveries.window:
             self._stop_queues_of(returned)
         self._acknowledge(returned, requeue=True)
         if self._awaiting:
             self._give_back()
-        if self._short:
+        if self._is_below_share:
             self._share_out(eager=False)
         self._schedule_delivery()
 
     def _stop_queues_of(self, tags: _Tags) -> None:
         """Cancel the consumers that would receive these deliveries again after their return."""
         if self._channel is not None and self._channel.is_open:
-            unacked = self._intake.unacked
+            unacked = self.deliveries.unacked
             numbers = {number for generation, number in tags if generation == self._generation}
             queues = {unacked[number][0] for number in numbers & unacked.keys()}
-            self._flows.while_busy(self._channel, self._intake, queues)
+            self._consumers.while_busy(self._channel, self.deliveries, queues)
 
     def _acknowledge(self, tags: _Tags, *, requeue: bool) -> None:
         numbers = [number for generation, number in tags if generation == self._generation]
         if not numbers or self._channel is None or not self._channel.is_open:
             return
         if requeue:
-            self._intake.note_returned(numbers)
-        known = sorted(self._intake.unacked.keys() & numbers) if requeue else []
-        upto, alone = self._intake.forget(numbers)
+            self.deliveries.note_returned(numbers)
+        known = sorted(self.deliveries.unacked.keys() & numbers) if requeue else []
+        upto, alone = self.deliveries.forget(numbers)
         if requeue:  # RabbitMQ would group a range by its consumers
             upto = 0
             alone = known
@@ -414,7 +430,7 @@ class RabbitSubscription:
             self._awaiting -= 1
             self._give_back()
 
-        if self._intake.unacked:
+        if self.deliveries.unacked:
             self._awaiting += 1
             self._loop.later(_OVERTAKE_AFTER, end)
 
@@ -425,12 +441,16 @@ class RabbitSubscription:
         cancel is about to be sent, would receive it again at once, until the message counted as
         one that crashes its workers.
         """
-        intake = self._intake
-        if not intake.has_unwanted:
+        deliveries = self.deliveries
+        if not deliveries.has_unwanted:
             return
-        early = self._flows.ending_queues() | (intake.passed_queues() if self._awaiting else set())
-        waiting = {consumer for queue, consumer in intake.unacked.values() if queue in early}
-        numbers = intake.take_back(lambda tag: not (tag in waiting or self._flows.queue_of(tag)))
+        early = self._consumers.ending_queues() | (
+            deliveries.passed_queues() if self._awaiting else set()
+        )
+        waiting = {consumer for queue, consumer in deliveries.unacked.values() if queue in early}
+        numbers = deliveries.take_back(
+            lambda tag: not (tag in waiting or self._consumers.queue_of(tag))
+        )
         self._acknowledge([(self._generation, number) for number in numbers], requeue=True)
 
     def _close(self, done: Callable[[], None]) -> None:
@@ -449,7 +469,7 @@ class RabbitSubscription:
             return
         channel.add_on_close_callback(lambda _channel, _error: done())
         try:
-            close_channel(self._loop, channel, self._flows, self._intake)
+            close_channel(self._loop, channel, self._consumers, self.deliveries)
         except AMQPError:
             done()
 

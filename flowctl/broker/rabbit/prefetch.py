@@ -75,7 +75,7 @@ class SubscriptionConsumers:
     def grant(
         self,
         channel: Any,
-        flow: QueueConsumers,
+        consumers: QueueConsumers,
         share: int,
         unacked: UnackedCounts,
         *,
@@ -86,25 +86,27 @@ class SubscriptionConsumers:
         It grows only by at least `least`, and when all cancels are confirmed, to avoid many small
         consumers.
         """
-        allowed = share - count_left_behind(flow, unacked)
-        while flow.granted > max(0, allowed):
-            for tag in adjust(flow.parts, max(0, allowed)):
-                self._end(channel, flow, tag)
-            allowed = share - count_left_behind(flow, unacked)
+        allowed = share - count_left_behind(consumers, unacked)
+        while consumers.granted > max(0, allowed):
+            for tag in adjust(consumers.parts, max(0, allowed)):
+                self._end(channel, consumers, tag)
+            allowed = share - count_left_behind(consumers, unacked)
         # A new consumer for each confirmed cancel would exceed `MAX_CONSUMERS` again, without end.
-        if flow.ending or allowed - flow.granted < least:
+        if consumers.ending or allowed - consumers.granted < least:
             return
-        if len(flow.parts) >= MAX_CONSUMERS:
-            for tag in sorted(flow.parts, key=flow.parts.__getitem__)[: MAX_CONSUMERS // 2]:
-                self._end(channel, flow, tag)
-            allowed = share - count_left_behind(flow, unacked)
-        while allowed > flow.granted:
-            self._begin(channel, flow, min(allowed - flow.granted, MAX_PREFETCH))
+        if len(consumers.parts) >= MAX_CONSUMERS:
+            for tag in sorted(consumers.parts, key=consumers.parts.__getitem__)[
+                : MAX_CONSUMERS // 2
+            ]:
+                self._end(channel, consumers, tag)
+            allowed = share - count_left_behind(consumers, unacked)
+        while allowed > consumers.granted:
+            self._begin(channel, consumers, min(allowed - consumers.granted, MAX_PREFETCH))
 
-    def stop(self, channel: Any, flow: QueueConsumers) -> None:
+    def stop(self, channel: Any, consumers: QueueConsumers) -> None:
         """Cancel all consumers of a queue."""
-        for tag in list(flow.parts):
-            self._end(channel, flow, tag)
+        for tag in list(consumers.parts):
+            self._end(channel, consumers, tag)
 
     def while_busy(
         self, channel: Any, unacked: UnackedCounts, unwanted: Collection[QueueName]
@@ -114,31 +116,31 @@ class SubscriptionConsumers:
         Once messages wait in other queues, those of the running calls are cancelled too, and will
         be consumed last: each queue gets its turn.
         """
-        for flow in list(self.by_queue.values()):
-            held = unacked.per_queue[flow.queue]
-            is_running = held > 0 and flow.queue not in unwanted
-            if (held and unwanted) or flow.granted - held > MAX_UNWANTED:
-                self.stop(channel, flow)
+        for consumers in list(self.by_queue.values()):
+            unacked_count = unacked.per_queue[consumers.queue]
+            is_running = unacked_count > 0 and consumers.queue not in unwanted
+            if (unacked_count and unwanted) or consumers.granted - unacked_count > MAX_UNWANTED:
+                self.stop(channel, consumers)
             if is_running:
-                self.by_queue[flow.queue] = self.by_queue.pop(flow.queue)
+                self.by_queue[consumers.queue] = self.by_queue.pop(consumers.queue)
 
     def end_consumer(self, tag: str) -> QueueConsumers | None:
         """Record that the broker cancelled a consumer; return its queue."""
-        flow = self.by_queue.get(self._queues.pop(tag, NO_QUEUE))
-        if flow is not None:
-            flow.parts.pop(tag, None)
-            flow.ending.pop(tag, None)
-        return flow
+        consumers = self.by_queue.get(self._queues.pop(tag, NO_QUEUE))
+        if consumers is not None:
+            consumers.parts.pop(tag, None)
+            consumers.ending.pop(tag, None)
+        return consumers
 
     def over(self, tag: str) -> None:
         """Record that a cancel was confirmed: the consumer delivers nothing more."""
-        flow = self.by_queue.get(self._queues.pop(tag, NO_QUEUE))
-        if flow is not None:
-            flow.ending.pop(tag, None)
+        consumers = self.by_queue.get(self._queues.pop(tag, NO_QUEUE))
+        if consumers is not None:
+            consumers.ending.pop(tag, None)
 
     def tags(self) -> list[str]:
         """Return the tags of all consumers that were not cancelled."""
-        return [tag for flow in self.by_queue.values() for tag in flow.parts]
+        return [tag for consumers in self.by_queue.values() for tag in consumers.parts]
 
     def ending_queues(self) -> set[QueueName]:
         """Return the queues with a consumer whose cancel is not confirmed yet."""
@@ -152,21 +154,21 @@ class SubscriptionConsumers:
     def clear(self) -> None:
         """Remove all consumers, because their channel was closed."""
         self._queues.clear()
-        for flow in self.by_queue.values():
-            flow.parts.clear()
-            flow.ending.clear()
-            flow.is_looked_up = False
+        for consumers in self.by_queue.values():
+            consumers.parts.clear()
+            consumers.ending.clear()
+            consumers.is_looked_up = False
 
-    def _begin(self, channel: Any, flow: QueueConsumers, size: int) -> None:
+    def _begin(self, channel: Any, consumers: QueueConsumers, size: int) -> None:
         self._count += 1
         tag = f"{self._name}:{self._count}"
-        flow.parts[tag] = size
-        self._queues[tag] = flow.queue
+        consumers.parts[tag] = size
+        self._queues[tag] = consumers.queue
         channel.basic_qos(prefetch_count=size)
-        channel.basic_consume(flow.queue, ignore_delivery, consumer_tag=tag)
+        channel.basic_consume(consumers.queue, ignore_delivery, consumer_tag=tag)
 
-    def _end(self, channel: Any, flow: QueueConsumers, tag: str) -> None:
-        flow.ending[tag] = flow.parts.pop(tag)
+    def _end(self, channel: Any, consumers: QueueConsumers, tag: str) -> None:
+        consumers.ending[tag] = consumers.parts.pop(tag)
         cancel(channel, tag)
 
 
@@ -179,11 +181,11 @@ def cancel(channel: Any, tag: str) -> None:
     channel.basic_cancel(tag, callback=lambda _frame: None)
 
 
-def count_left_behind(flow: QueueConsumers, unacked: UnackedCounts) -> int:
+def count_left_behind(consumers: QueueConsumers, unacked: UnackedCounts) -> int:
     """Return how many deliveries of ended consumers are unsettled or may still arrive."""
-    known = (*flow.parts, *flow.ending)
-    ended = unacked.per_queue[flow.queue] - sum(unacked.per_consumer[tag] for tag in known)
-    return ended + sum(flow.ending.values())
+    known = (*consumers.parts, *consumers.ending)
+    ended = unacked.per_queue[consumers.queue] - sum(unacked.per_consumer[tag] for tag in known)
+    return ended + sum(consumers.ending.values())
 
 
 def adjust(parts: Mapping[str, int], most: int) -> list[str]:

@@ -1,15 +1,15 @@
 """Publishing: pipelined, confirmed, mandatory, and repeated after a lost connection.
 
-Callers submit batches; the loop's thread sends as much as the window allows and settles confirmed
-messages. Messages unconfirmed at the end of a connection may have arrived or not: they are sent
-again with the same ids, flagged as repeats, until the deadline of their batch.
+Callers submit batches. The loop's thread sends as much as `UnconfirmedPublishes` has room for, and
+settles confirmed messages. Messages that are unconfirmed at the end of a connection may have
+arrived or not: they are sent again with the same ids, flagged as repeats, until the deadline of
+their batch.
 
-The *window* limits the unconfirmed messages. *Mandatory* means that the broker returns a message
-that reaches no queue.
+Each publish has the flag `mandatory`, so that the broker returns a message that reaches no queue.
 
-A caller is *patient* if it waits for its whole timeout, as daemons do (`clock.is_patient`). The
-batch of an impatient caller waits only until the outage is `BRIDGED` seconds old. After that, it
-causes one attempt to connect, and fails with that attempt.
+With `clock.is_patient`, as in daemons, a caller waits for its whole timeout. The batch of any other
+caller waits only until the outage is `BRIDGED` seconds old. After that, the batch causes one
+attempt to connect, and fails with that attempt.
 """
 
 from __future__ import annotations

@@ -38,19 +38,19 @@ class TrackedDeliveries(UnackedDeliveries[Delivery | Broken]):
         super().clear()
 
 
-def take_received(intakes: Iterable[TrackedDeliveries]) -> ReceivedMessages:
+def take_received(channels: Iterable[TrackedDeliveries]) -> ReceivedMessages:
     """Return what these channels hold and have returned, and forget the latter."""
     messages: list[Outgoing] = []
     returned: dict[str, QueueName] = {}
     is_complete = True
-    for intake in intakes:
+    for tracked in channels:
         deliveries = (
-            delivery for delivery in intake.items.values() if isinstance(delivery, Delivery)
+            delivery for delivery in tracked.items.values() if isinstance(delivery, Delivery)
         )
         messages += [
             Outgoing(queue=delivery.queue, message=delivery.message) for delivery in deliveries
         ]
-        is_complete &= len(intake.returned) < MAX_RETURNED
-        returned |= intake.returned
-        intake.returned = {}
+        is_complete &= len(tracked.returned) < MAX_RETURNED
+        returned |= tracked.returned
+        tracked.returned = {}
     return ReceivedMessages(messages=tuple(messages), returned=returned, is_complete=is_complete)

@@ -1,7 +1,7 @@
 """Finds a message: RabbitMQ has no search, so ready messages are fetched and returned.
 
-The functions are scripts (`channel_script.py`). Only earlier releases delayed messages in RabbitMQ,
-in one queue for each *level* of delay (`arguments.py`).
+The functions are scripts (`channel_script.py`). They also read the delay queues of earlier releases
+(`arguments.py`).
 """
 
 from __future__ import annotations

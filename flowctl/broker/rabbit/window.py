@@ -2,10 +2,9 @@
 
 The callers own the channel, so every order of confirms and acks can be tested without a broker.
 
-The *window* is the most deliveries that the receiver may have at once; 0 pauses it. A delivery is
-*held* until the window has room, then *passed on*, and *settled* when it is acknowledged or
-returned. A held delivery of a queue that is no longer consumed is *parked* until it can be
-returned.
+`window` is the prefetch of the receiver; 0 pauses deliveries. A delivery is buffered until the
+receiver has room, then passed on, and forgotten when it is acknowledged or returned. A buffered
+delivery of a queue that is no longer consumed is parked until it can be returned.
 """
 
 from __future__ import annotations
@@ -71,7 +70,7 @@ class UnconfirmedPublishes(Generic[T]):
 
 
 class UnackedDeliveries(Generic[T]):
-    """Deliveries of one channel: passed on up to the window, the rest held, until settled."""
+    """Deliveries of one channel: passed on up to the window, the rest buffered, until settled."""
 
     def __init__(self, window: int) -> None:
         self.window = window
@@ -81,7 +80,7 @@ class UnackedDeliveries(Generic[T]):
         """The unsettled deliveries themselves."""
         self.per_queue: Counter[QueueName] = Counter()
         self.per_consumer: Counter[str] = Counter()
-        self._held: deque[tuple[int, T]] = deque()
+        self._buffered: deque[tuple[int, T]] = deque()
         self._parked: list[int] = []
 
     def add(self, number: int, queue: QueueName, consumer: str, item: T) -> None:
@@ -90,17 +89,17 @@ class UnackedDeliveries(Generic[T]):
         self.items[number] = item
         self.per_queue[queue] += 1
         self.per_consumer[consumer] += 1
-        self._held.append((number, item))
+        self._buffered.append((number, item))
 
     @property
-    def is_holding(self) -> bool:
+    def has_buffered(self) -> bool:
         """Whether deliveries wait to be passed on."""
-        return bool(self._held)
+        return bool(self._buffered)
 
     def due(self) -> list[T]:
         """Return the deliveries that may be passed on now."""
-        room = self.window - (len(self.unacked) - len(self._held) - len(self._parked))
-        return [self._held.popleft()[1] for _ in range(min(max(0, room), len(self._held)))]
+        room = self.window - (len(self.unacked) - len(self._buffered) - len(self._parked))
+        return [self._buffered.popleft()[1] for _ in range(min(max(0, room), len(self._buffered)))]
 
     def park(self, queues: Collection[QueueName]) -> None:
         """Pass on no more deliveries of these queues; they stay until `take_back`."""
@@ -109,19 +108,19 @@ class UnackedDeliveries(Generic[T]):
     @property
     def has_unwanted(self) -> bool:
         """Whether deliveries wait for `take_back`."""
-        return bool(self._parked or (self._held and not self.window))
+        return bool(self._parked or (self._buffered and not self.window))
 
-    def held_queues(self) -> set[QueueName]:
+    def buffered_queues(self) -> set[QueueName]:
         """Return the queues of the deliveries that wait to be passed on."""
-        return {self.unacked[number][0] for number, _ in self._held}
+        return {self.unacked[number][0] for number, _ in self._buffered}
 
     def passed_queues(self) -> set[QueueName]:
         """Return the queues of the unsettled deliveries that were passed on."""
-        kept = {*self._parked, *(number for number, _ in self._held)}
+        kept = {*self._parked, *(number for number, _ in self._buffered)}
         return {queue for number, (queue, _) in self.unacked.items() if number not in kept}
 
     def take_back(self, has_ended: Callable[[str], bool]) -> list[int]:
-        """Return parked deliveries, and those held while paused, of ended consumers."""
+        """Return parked deliveries, and those buffered while paused, of ended consumers."""
         taken = [number for number in self._parked if has_ended(self.unacked[number][1])]
         if taken:
             taken_set = set(taken)
@@ -131,11 +130,11 @@ class UnackedDeliveries(Generic[T]):
         return taken
 
     def _pick(self, is_meant: Callable[[QueueName, str], bool]) -> list[int]:
-        """Remove the matching held deliveries and return their numbers."""
-        chosen = [number for number, _ in self._held if is_meant(*self.unacked[number])]
+        """Remove the matching buffered deliveries and return their numbers."""
+        chosen = [number for number, _ in self._buffered if is_meant(*self.unacked[number])]
         if chosen:
             chosen_set = set(chosen)
-            self._held = deque(pair for pair in self._held if pair[0] not in chosen_set)
+            self._buffered = deque(pair for pair in self._buffered if pair[0] not in chosen_set)
         return chosen
 
     def forget(self, numbers: Iterable[int]) -> tuple[int, list[int]]:
@@ -158,7 +157,7 @@ class UnackedDeliveries(Generic[T]):
         self.items.clear()
         self.per_queue.clear()
         self.per_consumer.clear()
-        self._held.clear()
+        self._buffered.clear()
         self._parked.clear()
 
     def _forget(self, queue: QueueName, consumer: str, count: int) -> None:

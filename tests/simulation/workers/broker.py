@@ -146,7 +146,7 @@ class _Writer:
     """Replaces `Writer`: a step runs all submitted jobs in one transaction."""
 
     def __init__(self, shared: BrokerFile, process: Process | None) -> None:
-        self.claims: Work = lambda _transaction: None
+        self.reserve_messages: Work = lambda _transaction: None
         self._shared = shared
         self._jobs: list[Job] = []
         self._thread = process and shared.threads.start(process, self._write)
@@ -180,7 +180,7 @@ class _Writer:
         for job in jobs:
             _do(job, transaction)
         transaction.flush()
-        self.claims(transaction)
+        self.reserve_messages(transaction)
 
 
 class _Delivery:
@@ -194,7 +194,7 @@ class _Delivery:
         self.consumers.wait_for_delivery = self._deliver
         if process:
             self._thread = shared.threads.start(process, self._deliver)
-            writer.claims = self.consumers.claim
+            writer.reserve_messages = self.consumers.reserve
 
     def start(self) -> None:
         consumers = self.consumers

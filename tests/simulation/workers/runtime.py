@@ -43,7 +43,7 @@ _WITH_FAILPOINTS = (
     "schedulerd.queues.approvals",
 )
 _WITH_RANDOM_IDS = ("flowctl.portable.tasks.derived_ids", "flowctl.portable.formats.references")
-_WITH_JITTER = ("agentd.worker.cancellation_watch", "agentd.worker.commit.batches")
+_WITH_JITTER = ("agentd.worker.cancellation_watch", "agentd.worker.commit.commits")
 _FLEET = {"agent", "node", "deployment", "worker", "worker_report", "call_owner"}
 """The tables in which living workers have rows."""
 _SEND_AGAIN = 0.02

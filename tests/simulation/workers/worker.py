@@ -20,7 +20,7 @@ from agentd.local.shared_process import SharedPython
 from agentd.machine.inputs import WorkerReport
 from agentd.worker import agent_signs, cancellation_watch, status_report, value_transfers, worker
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.commit import batches, committer, held_calls, outputs
+from agentd.worker.commit import commits, committer, held_calls, outputs
 from agentd.worker.commit.committer import Committer
 from agentd.worker.commit.streams import Credit
 from agentd.worker.commit.work_queue import Round
@@ -73,7 +73,7 @@ def without_system(threads: Threads) -> Iterator[None]:
         (cancellation_watch, "os", own_pid),
         (committer, "os", own_pid),
         (cancellation_watch, "random", threads.random),
-        (batches, "random", threads.random),
+        (commits, "random", threads.random),
         (held_calls, "sys", SimpleNamespace(setswitchinterval=lambda _seconds: None)),
     )
     with ExitStack() as stack:
@@ -158,7 +158,7 @@ class WorkerProcess(Process):
 
     def _start(self) -> worker.Worker:
         started = worker.Worker(self._control, self.identity)
-        started._idle._has_agent = lambda: False  # it does not end while it is idle
+        started._idle_timer._has_agent = lambda: False  # it does not end while it is idle
         started._committer.queue_watch.add = partial(self._grant, started._committer)
         _Rounds(self._threads, started._committer)
         _fix_orders(started)
@@ -174,23 +174,23 @@ class WorkerProcess(Process):
         self._threads.later(0.0, grant)
 
     def _run_main(self) -> float:
-        """Run the main loop once, and lend its turn to the other threads as `Turn.lend` does."""
+        """Run the main loop once, and lend its lock to the other threads as `LoopLock.lend` does."""
         if self._worker is None:
             self._worker = self._start()
         else:
-            self._take_turn()
+            self._take_lock()
         self._worker._run_once()
         if self._worker._inbox or self._worker._selector.select(0.0):
             self.wake()
-        turn = self._worker._inbox._turn
-        turn._until = self._worker._next_work()
-        turn.give()
-        return turn._until
+        lock = self._worker._inbox._loop_lock
+        lock._until = self._worker._next_work()
+        lock.give()
+        return lock._until
 
-    def _take_turn(self) -> None:
-        turn = self._worker._inbox._turn
-        turn._until = 0.0
-        turn.take()
+    def _take_lock(self) -> None:
+        lock = self._worker._inbox._loop_lock
+        lock._until = 0.0
+        lock.take()
 
 
 def _fix_orders(own: worker.Worker) -> None:

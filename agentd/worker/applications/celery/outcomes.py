@@ -1,8 +1,7 @@
 """What a commit needs for Celery's result backend: entries, and calls that follow a task. Pure.
 
-An *entry* is a row of that backend, such as the state of a task or a part of a chord. The worker
-itself sends two tasks, its *own* ones: `CHORD_TASK` when a chord is complete, and `FAILURE_TASK`
-when a call has ended without Celery, as by a crash, so that its errbacks still run.
+The worker itself sends two tasks: `CHORD_TASK` when a chord is complete, and `FAILURE_TASK` when a
+call has ended without Celery, as by a crash, so that its errbacks still run.
 """
 
 from __future__ import annotations
@@ -29,13 +28,13 @@ from flowctl.portable.celery.own_tasks import is_own_task
 _MOST_ATTEMPTS = 10
 
 
-def must_run_again(item: ActiveCall, outcome: CallEnd) -> bool:
+def must_run_again(call: ActiveCall, outcome: CallEnd) -> bool:
     """Return whether the executor of a call that a worker sent has died.
 
     A chord must not be left unfinished.
     """
     was_killed = outcome.failure is not None and outcome.failure.type == "killed"
-    message = item.message
+    message = call.message
     return was_killed and is_own_task(message.body) and message.attempt < _MOST_ATTEMPTS
 
 
@@ -77,14 +76,14 @@ def _failure_arguments(item: ActiveCall, call: Call) -> dict[str, object] | None
 
 
 def _own_call(
-    item: ActiveCall, sender: Call, socket: str, task: str, arguments: dict[str, object]
+    call: ActiveCall, sender: Call, socket: str, task: str, arguments: dict[str, object]
 ) -> tuple[Call, Outgoing]:
     """Return a call of one of the tasks that each executor adds to its application."""
-    route = item.route
-    at = sender.finished_at or item.received_at
+    route = call.route
+    at = sender.finished_at or call.received_at
     entry = {"task": task}
-    if item.hides_input and task == FAILURE_TASK:  # its arguments contain that input
+    if call.hides_input and task == FAILURE_TASK:  # its arguments contain that input
         entry[STAND_IN] = USUAL_STAND_IN
     body = msgspec.json.encode({CELERY: entry, **arguments}).decode(errors="replace")
     send = Send(socket, "", 0.0, body, task_id=f"{sender.id}/{at}/{arguments.get('chord')}")
-    return sent_calls(item.message, (send,), route.network, route.queues, at)[0]
+    return sent_calls(call.message, (send,), route.network, route.queues, at)[0]

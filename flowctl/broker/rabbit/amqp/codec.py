@@ -5,7 +5,7 @@ system call. Here a publish is encoded into one piece of bytes, and a delivery i
 receive buffer.
 
 A frame has a type (1 method, 2 content header, 3 body), a channel and a size in 7 bytes, then its
-payload, then `END`. A *content* is a message as a method frame, a header frame and its body frames.
+payload, then `END`. A message consists of a method frame, a header frame and its body frames.
 `decode_delivery` reads all of them at once; `Contents` assembles those that it cannot, such as
 large or interleaved ones.
 """

@@ -1,8 +1,7 @@
 """The event loop on which pika runs: one thread at a time handles events, timers and calls.
 
-The *turn* is the permission to use the loop and its connections (`base/system/turns.py`). The
-thread of the loop lends it while it waits for events. Other threads then send their messages
-themselves, which is faster than waking the loop.
+Only the thread with the `LoopLock` may use the loop and its connections. While the loop waits for
+events, other threads borrow the lock and send their messages themselves.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from heapq import heapify, heappop, heappush
 from itertools import count
 
 from flowctl.base.clock import SystemClock
-from flowctl.base.system.turns import Turn
+from flowctl.base.system.loop_lock import LoopLock
 from flowctl.base.system.waker import Waker
 
 LONGEST = 5.0
@@ -89,7 +88,7 @@ class IOLoop:
         self._timers: list[tuple[float, int, LoopTimer]] = []
         self._numbers = count()
         self._cancelled = 0
-        self._turn = Turn(self._waker.wake)
+        self._loop_lock = LoopLock(self._waker.wake)
         self._is_stopping = False
         self.add_handler(self._waker.fileno(), self._on_wake, self.READ)
 
@@ -100,20 +99,20 @@ class IOLoop:
 
     @property
     def is_mine(self) -> bool:
-        """Whether the calling thread has the turn, and so must not wait for the loop."""
-        return self._turn.is_mine
+        """Whether the calling thread has the lock, and so must not wait for the loop."""
+        return self._loop_lock.is_mine
 
     def call(self, act: Callable[[], object]) -> None:
         """Run `act` now if the loop waits for events, else soon in its thread; thread-safe.
 
         Its exceptions are raised in the thread of the loop, which ends `start`.
         """
-        if self._callbacks or not self._turn.borrow(partial(self._act, act)):
+        if self._callbacks or not self._loop_lock.borrow(partial(self._act, act)):
             self.add_callback(act)
 
     def _act(self, act: Callable[[], object]) -> None:
         act()
-        if self._callbacks or self._turn.lasts_beyond(self._next_timer()):
+        if self._callbacks or self._loop_lock.lasts_beyond(self._next_timer()):
             self._waker.wake()
 
     def add_callback(self, callback: Callable[[], object]) -> None:
@@ -124,13 +123,13 @@ class IOLoop:
 
     def start(self) -> None:
         """Run until `stop`, or until a callback raises; it may be started again after that."""
-        self._turn.take()
+        self._loop_lock.take()
         try:
             while not self._is_stopping:
                 self._run_once()
         finally:
             self._is_stopping = False
-            self._turn.give()
+            self._loop_lock.give()
 
     def stop(self) -> None:
         """End `start` after the present pass of the loop."""
@@ -146,12 +145,12 @@ class IOLoop:
 
     def abandon(self) -> None:
         """Run nothing any more: a forked child does not have the thread of the loop."""
-        self._turn = Turn(self._waker.wake)
+        self._loop_lock = LoopLock(self._waker.wake)
         self._handlers.clear()  # as in `close`: the child may fork, too
         self._waker.close()
 
     def call_later(self, delay: float, callback: Callable[[], object]) -> LoopTimer:
-        """Run `callback` after `delay` seconds; only in a thread that has the turn."""
+        """Run `callback` after `delay` seconds; only in a thread that has the lock."""
         timer = LoopTimer(callback)
         heappush(self._timers, (self._clock.monotonic() + delay, next(self._numbers), timer))
         return timer
@@ -208,7 +207,7 @@ class IOLoop:
         now = self._clock.monotonic()
         until = now if self._callbacks else min(now + LONGEST, self._next_timer())
         wait = partial(self._epoll.poll, max(0.0, until - now))
-        return self._turn.lend(wait, until if self._sees_changes else 0.0)
+        return self._loop_lock.lend(wait, until if self._sees_changes else 0.0)
 
     def _next_timer(self) -> float:
         return self._timers[0][0] if self._timers else float("inf")

@@ -4,8 +4,6 @@ pika exchanges bytes through an interface for I/O services (`pika.adapters.utils
 `Stream` between it and the socket extracts deliveries and returned messages, and adds publishes. So
 neither an unusual header nor a delivery to a cancelled consumer can get lost in pika, and a content
 costs a tenth of the CPU time.
-
-A *content* is a delivered or returned message, as opposed to the other frames of the protocol.
 """
 
 from __future__ import annotations
@@ -127,7 +125,7 @@ class Stream(AbstractStreamProtocol):
     def write(self, frames: bytes) -> None:
         """Send frames now as far as the socket accepts them, and the rest as soon as it does.
 
-        pika first waits until the socket is writable, which delays each message by a turn of the
+        pika first waits until the socket is writable, which delays each message by one pass of the
         loop.
         """
         if self.socket is not None and not self.transport.get_write_buffer_size():

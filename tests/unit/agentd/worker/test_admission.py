@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from agentd.worker.call.active_call import DOUBTED_AFTER, ActiveCall, CallState
+from agentd.worker.call.active_call import SUSPECT_AFTER, ActiveCall, CallState
 from agentd.worker.call.routing import MAX_HOPS
 from agentd.worker.intake.admission import Admission, Decisions
 from flowctl.base.clock import SystemClock
@@ -318,7 +318,7 @@ def test_bound_values_wait_for_the_parameters_of_the_task(
 def test_a_call_that_was_redelivered_a_few_times_is_not_counted(
     admission: Admission, executors: Executors
 ) -> None:
-    call = new(redelivered=True, deliveries=DOUBTED_AFTER)
+    call = new(redelivered=True, deliveries=SUSPECT_AFTER)
     assert admission.admit(admission.admit([call], 0.0).lookups, 0.0) == Decisions()
     assert executors.started == ["c1"]
 
@@ -327,7 +327,7 @@ def test_the_start_of_a_suspect_call_is_counted_once_when_an_executor_is_free(
     admission: Admission, executors: Executors
 ) -> None:
     executors.room = 0
-    call = new(redelivered=True, deliveries=DOUBTED_AFTER + 1)
+    call = new(redelivered=True, deliveries=SUSPECT_AFTER + 1)
     lookups = admission.admit([call], 0.0).lookups
     assert admission.admit([*lookups, new("c2")], 0.0) == Decisions()
     executors.room = 5
@@ -349,7 +349,7 @@ def test_suspect_calls_of_executors_with_many_are_counted_together(
     admission: Admission, executors: Executors
 ) -> None:
     assign_three_calls_per_executor(admission)
-    calls = [new(f"c{number}", deliveries=DOUBTED_AFTER + 1) for number in range(4)]
+    calls = [new(f"c{number}", deliveries=SUSPECT_AFTER + 1) for number in range(4)]
     assert (admission.admit(calls, 0.0).starts, executors.started) == (calls[:3], [])
     assert admission.admit(calls[:3], 0.0).starts == calls[3:]
     assert executors.started == ["c0", "c1", "c2"]
@@ -359,7 +359,7 @@ def test_the_start_of_a_sound_call_is_not_counted_with_that_of_a_suspect_one(
     admission: Admission, executors: Executors
 ) -> None:
     assign_three_calls_per_executor(admission)
-    suspect = new("c1", deliveries=DOUBTED_AFTER + 1)
+    suspect = new("c1", deliveries=SUSPECT_AFTER + 1)
     assert admission.admit([suspect, new("c2")], 0.0).starts == [suspect]
     admission.admit([suspect], 0.0)
     assert executors.started == ["c1", "c2"]

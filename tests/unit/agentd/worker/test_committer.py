@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from agentd.worker.commit.batches import Commit, CommitterCallbacks
+from agentd.worker.commit.commits import Commit, CommitterCallbacks
 from agentd.worker.commit.committer import Committer
 from flowctl.base.clock import SystemClock
 from flowctl.errors import StateUnavailable
@@ -70,15 +70,15 @@ def keeper(traffic: Traffic, done: Event, ticks: SimpleQueue[str]) -> Iterator[C
     consumer: Any = SimpleNamespace(ack=lambda _: None, queues=frozenset)
     ignore: Any = lambda *_: None  # noqa: E731
     callbacks = CommitterCallbacks(
-        counted=lambda _filled: None,
+        on_counted=lambda _filled: None,
         post=lambda work: work(),
-        resume=lambda _stream, _portions: None,
-        hold=lambda _queue: None,
+        resume_stream=lambda _stream, _portions: None,
+        on_long_queues=lambda _queue: None,
         run_taken=lambda _calls: None,
         set_intake=lambda _queues: None,
         assignment=lambda: pytest.fail("no call streams"),
-        run=ignore, release=lambda _: done.set(), on_error=ignore, full=ignore, tick=lambda: ticks.put("tick"),
-        pace=lambda: AGES, run_step=ignore,
+        run=ignore, release=lambda _: done.set(), on_error=ignore, on_full_queues=ignore, tick=lambda: ticks.put("tick"),
+        tick_interval=lambda: AGES, run_step=ignore,
     )  # fmt: skip
     made = Committer(control, callbacks, "w1", consumer)
     made.start()
@@ -131,12 +131,12 @@ def test_committer_ticks_periodically_and_on_wakeup(
 def test_committer_lags_until_call_events_are_stored(keeper: Committer, traffic: Traffic) -> None:
     event = LogLine(id=0, at=NOW, kind="call", object="c1", action="log", note="{}")
     traffic.is_away = True
-    keeper.begin([], emitted=[event])
+    keeper.record_running([], emitted=[event])
     assert traffic.attempted.wait(TIMEOUT)
-    assert not keeper.is_behind
-    keeper.begin([], emitted=[event])
-    assert keeper.is_behind
+    assert not keeper.has_unwritten_events
+    keeper.record_running([], emitted=[event])
+    assert keeper.has_unwritten_events
     traffic.is_away = False
     for _ in range(2):
         assert traffic.reported.get(timeout=TIMEOUT) == event
-    assert not keeper.is_behind
+    assert not keeper.has_unwritten_events

@@ -73,7 +73,7 @@ def test_a_subscription_that_fails_has_delivered_nothing() -> None:
 
     broker: Any = SimpleNamespace(consume=refuse)
     consumer = Consumer(broker, "w1", StillClock(), print, lambda *_: None)
-    consumer.window({CALLS: 4})
+    consumer.set_prefetch({CALLS: 4})
     with pytest.raises(BrokerUnavailable):
         consumer.consume({"calls": CALLS})
     consumer.flush()
@@ -83,7 +83,7 @@ def test_tags_and_windows_go_to_the_subscription_that_they_belong_to() -> None:
     broker: Any = Broker()
     received: list[Delivery | Broken] = []
     consumer = Consumer(broker, "w1", StillClock(), received.extend, lambda *_: None)
-    consumer.window({CALLS: 5, GATHERS: 256, "p.slow": 2})
+    consumer.set_prefetch({CALLS: 5, GATHERS: 256, "p.slow": 2})
     consumer.consume({"calls": CALLS})
     assert len(broker.made) == 1
     consumer.consume({"calls": CALLS, "values": GATHERS, "slow": "p.slow"})
@@ -102,7 +102,7 @@ def test_tags_and_windows_go_to_the_subscription_that_they_belong_to() -> None:
     slow.on_delivery([delivery(7)])
     consumer.ack([received[-1].tag])
     assert (slow.prefetch, slow.acked, gathers.acked) == (2, [(1, 7)], [(1, 7)])
-    consumer.window({CALLS: 0, GATHERS: 256})
+    consumer.set_prefetch({CALLS: 0, GATHERS: 256})
     assert (calls.prefetch, gathers.prefetch) == (0, 256)
     consumer.consume({"calls": CALLS, "values": CALLS})
     assert (calls.queues, gathers.queues) == ({"calls", "values"}, set())
@@ -112,15 +112,15 @@ def start_consumer(prefetch: int, *queues: str) -> tuple[Consumer, Subscription,
     broker, clock = Broker(), StillClock()
     consumer = Consumer(broker, "w1", clock, lambda _: None, lambda *_: None)
     consumer.consume(dict.fromkeys(queues, CALLS))
-    consumer.window({CALLS: prefetch})
+    consumer.set_prefetch({CALLS: prefetch})
     return consumer, broker.made[0], clock
 
 
 def test_a_busy_worker_that_stops_accepting_calls_pauses_its_subscription() -> None:
     consumer, subscription, _ = start_consumer(1, "calls")
-    consumer.window({CALLS: 0}, accepts=True)
+    consumer.set_prefetch({CALLS: 0}, accepts=True)
     assert (subscription.prefetch, subscription.is_busy) == (0, True)
-    consumer.window({CALLS: 0}, accepts=False)
+    consumer.set_prefetch({CALLS: 0}, accepts=False)
     assert (subscription.prefetch, subscription.is_busy) == (0, False)
 
 
@@ -175,10 +175,10 @@ def test_deliveries_do_not_count_for_a_lane_that_their_queue_has_left() -> None:
     consumer = Consumer(broker, "w1", StillClock(), lambda _: None, lambda *_: None)
     waiting = [("sender", (1, 7)), ("sender", (1, 8))]
     consumer.consume({"sender": CALLS, "other": CALLS})
-    consumer.window({CALLS: 2}, waiting)
+    consumer.set_prefetch({CALLS: 2}, waiting)
     assert [own.prefetch for own in broker.made] == [2]
     consumer.consume({"sender": f"{CALLS}:p.sender", "other": CALLS})
-    consumer.window({CALLS: 2}, waiting)
+    consumer.set_prefetch({CALLS: 2}, waiting)
     assert [own.prefetch for own in broker.made] == [4, 2]
-    consumer.window({CALLS: 0}, waiting)
+    consumer.set_prefetch({CALLS: 0}, waiting)
     assert [own.prefetch for own in broker.made] == [0, 0]

@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.commit.batches import Commit
+from agentd.worker.commit.commits import Commit
 from agentd.worker.executors.pool import START_LIMIT, STOP_LIMIT
 from agentd.worker.executors.serial import RECALL_AFTER
 from agentd.worker.intake.prefetch import MAX_LINGER, MeanDuration
@@ -78,12 +78,12 @@ def test_call_queued_behind_a_long_call_is_recalled_and_runs_once(stand: Stand) 
 
 
 def test_prefetch_grows_after_a_few_short_calls(stand: Stand) -> None:
-    assert stand.crew.window() == 2
+    assert stand.crew.desired_prefetch() == 2
     for number in range(1, 10):
         assert stand.crew.take(call(number))
         stand.crew.flush()
         stand.turn_until(lambda number=number: len(stand.ended) == number)
-    assert stand.crew.window() > 2
+    assert stand.crew.desired_prefetch() > 2
 
 
 def test_crash_after_a_recall_is_attributed_to_the_running_call(stand: Stand) -> None:
@@ -215,7 +215,7 @@ def test_the_prefetch_ignores_small_changes_of_short_calls_only(stand: Stand) ->
         found = []
         for mean in means:
             stand.crew.set_pace(MeanDuration(mean=mean, seen=50))
-            found.append(stand.crew.window())
+            found.append(stand.crew.desired_prefetch())
         return found
 
     assert windows(0.0049, 0.0051, 0.0049, 0.0099) == [36, 36, 36, 16]

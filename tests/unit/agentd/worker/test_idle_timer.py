@@ -95,12 +95,12 @@ def test_a_new_worker_waits_for_the_message_that_started_it() -> None:
 
 def test_no_message_overtakes_the_one_that_started_the_worker() -> None:
     idle, desired = timer(Time()), make_assignment(idle_after=60.0)
-    assert idle.window(desired) == 1
-    assert idle.window(make_assignment()) > 1000, "others begin at full speed"
+    assert idle.max_prefetch(desired) == 1
+    assert idle.max_prefetch(make_assignment()) > 1000, "others begin at full speed"
     idle.restart()
-    assert idle.window(desired) == 1
+    assert idle.max_prefetch(desired) == 1
     assert idle.begin()
-    assert idle.window(desired) > 1000
+    assert idle.max_prefetch(desired) > 1000
     assert not idle.begin()
 
 
@@ -108,4 +108,4 @@ def test_a_worker_that_only_stores_values_of_joins_is_not_held_back() -> None:
     idle, desired = timer(Time()), make_assignment(idle_after=60.0)
     idle.restart()
     idle.restart()
-    assert idle.window(desired) > 1000
+    assert idle.max_prefetch(desired) > 1000

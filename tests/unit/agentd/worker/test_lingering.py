@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from agentd.worker.commit.batches import Commit
+from agentd.worker.commit.commits import Commit
 from agentd.worker.commit.work_queue import STEADY_LINGER, Lingering, SteadyLoad
 from flowctl.model.calls.messages import Outgoing
 from tests.executor_harness import Still
@@ -83,8 +83,8 @@ def linger_of_second(commit: Commit, *, in_flight: int = 1, has_partitions: bool
 @pytest.mark.parametrize(
     "commit",
     [
-        replace(FINAL, item=replace(FINAL.item, message=message(reply_to="sender"))),
-        replace(FINAL, item=item(dataclasses.replace(route(), has_lane=True))),
+        replace(FINAL, call=replace(FINAL.call, message=message(reply_to="sender"))),
+        replace(FINAL, call=item(dataclasses.replace(route(), has_lane=True))),
         replace(FINAL, finished=replace(FINAL.finished, outgoing=(NEXT,))),
     ],
     ids=["awaited", "in a lane", "with an output"],

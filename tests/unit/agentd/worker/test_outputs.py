@@ -210,7 +210,7 @@ def test_refused_outputs_of_an_approval_are_diverted(done):
     diverted = []
     sender = outputs(Broker(q=1), done, diverted.extend)
     decided = batch("a", "b")
-    decided.items = [call_of("tasks.review", type=ProcessorType.APPROVAL)]
+    decided.calls = [call_of("tasks.review", type=ProcessorType.APPROVAL)]
     sender.publish([decided])
     assert [sent.message.id for _, sent in diverted] == ["b"]
     assert sender.waits() == []
@@ -221,7 +221,7 @@ def test_only_the_outputs_of_a_cyclic_wait_are_diverted(done: SimpleQueue[Output
     diverted: SimpleQueue[list[Any]] = SimpleQueue()
     sender = outputs(broker, done, diverted.put)
     sound, plain = steps_of("tasks.receive", "a", queue="q"), batch("b")
-    plain.items = [call_of("tasks.ping")]
+    plain.calls = [call_of("tasks.ping")]
     sender.publish([steps_of("tasks.ping", "c", queue="q"), sound, plain])
     broker.try_again()
     assert diverted.empty()
@@ -239,7 +239,7 @@ def test_a_call_waits_only_for_its_own_outputs(done: SimpleQueue[OutputBatch]) -
     broker = Broker(q=0, other=9)
     sender = outputs(broker, done)
     blocked, sending, silent = batch("a"), batch("b", queue="other"), batch()
-    blocked.items = [call_of("tasks.receive")]
+    blocked.calls = [call_of("tasks.receive")]
     sender.publish([blocked, sending, silent])
     assert {done.get(timeout=TIMEOUT) for _ in range(2)} == {sending, silent}
     assert done.empty()
@@ -253,7 +253,7 @@ def test_a_waiting_send_that_no_call_holds_becomes_a_repeat(done: SimpleQueue[Ou
     """After a minute the scheduler publishes it, too, and the call must not run twice."""
     broker = Broker(q=0)
     early, of_outcome = batch("early"), batch("of outcome")
-    of_outcome.items = [call_of("tasks.load")]
+    of_outcome.calls = [call_of("tasks.load")]
     outputs(broker, done).publish([early, of_outcome])
     broker.make_room("q", 2)
     messages = [broker.taken.get(timeout=TIMEOUT).message for _ in range(2)]
@@ -267,7 +267,7 @@ def test_the_end_of_a_stream_waits_only_for_its_own_values(done: SimpleQueue[Out
     for own, end in zip(values, ends, strict=True):
         own.stream = call_of("tasks.read")
         own.stream.stream = object()
-        end.items = [own.stream]
+        end.calls = [own.stream]
     sender.publish(values)
     sender.publish(ends)
     assert [done.get(timeout=TIMEOUT) for _ in range(2)] == [values[1], ends[1]]

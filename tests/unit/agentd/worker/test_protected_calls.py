@@ -15,7 +15,7 @@ from agentd.worker.call.input_masks import mask_of
 from agentd.worker.call.masking import Mask
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.call.sent_calls import Send
-from agentd.worker.commit.batches import commit_of, unrun_commits
+from agentd.worker.commit.commits import commit_of, unrun_commits
 from flowctl.model.calls.messages import Failure
 from flowctl.model.networks.flow import PlugKind, Track
 from flowctl.model.networks.limits import Retry

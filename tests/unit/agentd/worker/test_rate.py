@@ -42,10 +42,18 @@ def test_limiter_returns_the_wait_time() -> None:
 def test_limiter_prefetches_calls_that_may_start_soon() -> None:
     """The window changes seldom, though the number of running calls changes at every look."""
     slow = TokenBucket(Rate(calls=1, per=1))
-    assert [slow.window(running, 0.5) for running in (0, 1, 0, 1, 8, 5, 0)] == [1, 2, 2, 2, 9, 9, 1]
+    assert [slow.max_prefetch(running, 0.5) for running in (0, 1, 0, 1, 8, 5, 0)] == [
+        1,
+        2,
+        2,
+        2,
+        9,
+        9,
+        1,
+    ]
     fast = TokenBucket(Rate(calls=100, per=1))
-    assert fast.window(0, 0.5) == 51
-    assert TokenBucket(None).window(0, 0.5) > 1_000_000
+    assert fast.max_prefetch(0, 0.5) == 51
+    assert TokenBucket(None).max_prefetch(0, 0.5) > 1_000_000
 
 
 def test_a_reserved_token_neither_stops_other_calls_nor_enlarges_a_burst() -> None:

@@ -13,7 +13,7 @@ import pytest
 from agentd.execution.frames import Kind, pack
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
-from agentd.worker.commit.batches import Commit
+from agentd.worker.commit.commits import Commit
 from agentd.worker.executors import process
 from agentd.worker.executors.executor_manager import COLLECT_SECONDS, MAX_COLLECTED, EndedCalls
 from agentd.worker.intake.prefetch import MeanDuration

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from agentd.worker.call.active_call import DOUBTED_AFTER, ActiveCall
-from agentd.worker.commit.batches import CommitterCallbacks
+from agentd.worker.call.active_call import SUSPECT_AFTER, ActiveCall
+from agentd.worker.commit.commits import CommitterCallbacks
 from agentd.worker.commit.committer import Committer
 from agentd.worker.commit.start_counts import MAX_STARTS, start_event
 from flowctl.base.clock import SystemClock
@@ -49,15 +49,15 @@ def keeper(
     control: Any = SimpleNamespace(clock=SystemClock(), store=store, broker=Broker())
     consumer: Any = SimpleNamespace(ack=lambda _: None, queues=frozenset)
     answers = CommitterCallbacks(
-        counted=lambda _filled: None,
+        on_counted=lambda _filled: None,
         post=lambda work: work(),
-        resume=lambda _stream, _portions: None,
-        hold=lambda _queue: None,
+        resume_stream=lambda _stream, _portions: None,
+        on_long_queues=lambda _queue: None,
         run_taken=lambda _calls: None,
         set_intake=lambda _queues: None,
         assignment=lambda: pytest.fail("no call streams"),
-        run=runnable.put, release=released.put, on_error=lambda _: None, full=lambda _: None, tick=lambda: None,
-        pace=lambda: 3600.0, run_step=lambda *_: False,
+        run=runnable.put, release=released.put, on_error=lambda _: None, on_full_queues=lambda _: None, tick=lambda: None,
+        tick_interval=lambda: 3600.0, run_step=lambda *_: False,
     )  # fmt: skip
     made = Committer(control, answers, "w1", consumer)
     made.start()
@@ -81,7 +81,7 @@ def came_back(times: int) -> ActiveCall:
 def test_suspect_call_starts_after_its_start_is_recorded(
     keeper: Committer, store: Store, runnable: SimpleQueue[list[ActiveCall]]
 ) -> None:
-    one = came_back(DOUBTED_AFTER + 1)
+    one = came_back(SUSPECT_AFTER + 1)
     keeper.count_starts([one])
     assert runnable.get(timeout=TIMEOUT) == [one]
     assert store.events.lost_starts(["c1"])["c1"] == 1
@@ -95,10 +95,10 @@ def test_call_that_always_loses_its_worker_is_abandoned(
 ) -> None:
     events = [start_event(came_back(9), NOW) for _ in range(MAX_STARTS - 1)]
     store.events.add(events)
-    keeper.look([one := came_back(99)])
+    keeper.look_up([one := came_back(99)])
     assert runnable.get(timeout=TIMEOUT) == [one]
     store.events.add(events[:1])
-    keeper.look([one])
+    keeper.look_up([one])
     assert runnable.get(timeout=TIMEOUT) == []
     assert released.get(timeout=TIMEOUT) == [one]
     call = store.traffic.calls.get("c1")

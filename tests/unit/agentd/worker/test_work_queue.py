@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agentd.worker.commit.batches import Commit
+from agentd.worker.commit.commits import Commit
 from agentd.worker.commit.work_queue import MAX_BATCH, Round, WorkQueue
 from flowctl.base.clock import SystemClock
 from flowctl.model.calls.inputs import StoredInput

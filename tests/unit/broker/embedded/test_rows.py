@@ -49,7 +49,7 @@ def _steps(connection: sqlite3.Connection, act: Callable[[Transaction], object])
 
 def _claim(tx: Transaction) -> None:
     rows.process_due(tx)
-    claimed = rows.claim(tx, SESSION, 1, 8, 0)
+    claimed = rows.reserve(tx, SESSION, 1, 8, 0)
     rows.remove_done(tx, SESSION, [claimed.id for claimed in claimed])
     rows.next_due_time(tx.execute("SELECT 1").connection)
 

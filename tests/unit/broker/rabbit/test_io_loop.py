@@ -36,7 +36,7 @@ def loop() -> Iterator[IOLoop]:
 
 def idle(loop: IOLoop) -> None:
     """Wait until the loop waits for events."""
-    while not loop._turn.lasts_beyond(0.0):
+    while not loop._loop_lock.lasts_beyond(0.0):
         Event().wait(0.001)
 
 

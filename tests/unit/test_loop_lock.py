@@ -9,29 +9,29 @@ from threading import Event, Thread, get_ident
 
 import pytest
 
-from flowctl.base.system.turns import Turn
+from flowctl.base.system.loop_lock import LoopLock
 
 TIMEOUT = 60.0
 
 
 class Owner:
-    """A thread that lends its turn until it is woken."""
+    """A thread that lends its lock until it is woken."""
 
     def __init__(self, *, is_slow: bool = False) -> None:
         self.woken, self.lends = Event(), Event()
-        self.turn = Turn(self.woken.is_set if is_slow else self.woken.set)
+        self.lock = LoopLock(self.woken.is_set if is_slow else self.woken.set)
         self.error: Exception | None = None
         self.thread = Thread(target=self._run)
         self.thread.start()
         assert self.lends.wait(TIMEOUT)
 
     def _run(self) -> None:
-        self.turn.take()
+        self.lock.take()
         try:
-            self.turn.lend(self._wait, inf)
+            self.lock.lend(self._wait, inf)
         except Exception as error:  # noqa: BLE001 - the test looks at it
             self.error = error
-        self.turn.give()
+        self.lock.give()
 
     def _wait(self) -> None:
         self.lends.set()
@@ -48,18 +48,18 @@ def owner() -> Iterator[Owner]:
 
 def test_other_threads_run_actions_while_the_owner_waits(owner: Owner) -> None:
     acts = []
-    assert owner.turn.borrow(lambda: acts.append((get_ident(), owner.turn.is_mine)))
+    assert owner.lock.borrow(lambda: acts.append((get_ident(), owner.lock.is_mine)))
     assert acts == [(get_ident(), True)]
-    assert not owner.turn.is_mine
+    assert not owner.lock.is_mine
     owner.woken.set()
     owner.thread.join(TIMEOUT)
-    assert not owner.turn.borrow(acts.clear)
+    assert not owner.lock.borrow(acts.clear)
     assert acts
 
 
 def test_actions_are_mutually_exclusive(owner: Owner) -> None:
     refused = []
-    assert owner.turn.borrow(lambda: refused.append(owner.turn.borrow(refused.clear)))
+    assert owner.lock.borrow(lambda: refused.append(owner.lock.borrow(refused.clear)))
     assert refused == [False]
 
 
@@ -67,7 +67,7 @@ def test_owner_reraises_action_errors(owner: Owner) -> None:
     def act() -> None:
         raise ValueError("mine")
 
-    assert owner.turn.borrow(act)
+    assert owner.lock.borrow(act)
     owner.thread.join(TIMEOUT)
     assert str(owner.error) == "mine"
 
@@ -77,7 +77,7 @@ def test_interrupted_action_is_an_error_of_the_owner(owner: Owner) -> None:
         raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
-        owner.turn.borrow(act)
+        owner.lock.borrow(act)
     owner.thread.join(TIMEOUT)
     assert isinstance(owner.error, InterruptedError)
 
@@ -90,7 +90,7 @@ def test_program_time_limit_interrupts_its_action(owner: Owner) -> None:
     before = signal.signal(signal.SIGUSR1, _time_out)
     try:
         with pytest.raises(TimeoutError, match="time limit of the program"):
-            owner.turn.borrow(lambda: signal.raise_signal(signal.SIGUSR1))
+            owner.lock.borrow(lambda: signal.raise_signal(signal.SIGUSR1))
     finally:
         signal.signal(signal.SIGUSR1, before)
     owner.thread.join(TIMEOUT)
@@ -102,7 +102,7 @@ def test_a_recursion_of_the_program_that_is_too_deep_is_its_own_error(owner: Own
         act()
 
     with pytest.raises(RecursionError):
-        owner.turn.borrow(act)
+        owner.lock.borrow(act)
     owner.thread.join(TIMEOUT)
     assert isinstance(owner.error, InterruptedError)
 
@@ -113,8 +113,8 @@ def test_no_action_runs_until_the_owner_has_raised_a_failure() -> None:
     def fail() -> None:
         raise ValueError("mine")
 
-    assert owner.turn.borrow(fail)
-    assert not owner.turn.borrow(lambda: acts.append(1))
+    assert owner.lock.borrow(fail)
+    assert not owner.lock.borrow(lambda: acts.append(1))
     assert not acts
     owner.woken.set()
     owner.thread.join(TIMEOUT)

@@ -1,9 +1,9 @@
 """Lets other threads do the work of an event loop while its thread waits.
 
-The *owner* is the thread of an event loop, such as the main thread of a worker. Only the thread
-with the *turn* may use the state of that loop. While the owner waits for events, it *lends* the
-turn. Another thread can then *borrow* it and run its work, an *act*, itself. That is faster than
-waking the owner to run it.
+The thread that runs an event loop, such as the main thread of a worker, owns a `LoopLock`. Only the
+thread with the lock may use the state of the loop. While the owner waits for events, it lends the
+lock. Another thread can then borrow the lock and run its work itself, which is faster than waking
+the owner.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ LATENESS = 0.005
 """Seconds by which the owner may wake up too late; less than that is not worth a wake-up."""
 
 
-class Turn:
+class LoopLock:
     """Lets one thread act at a time: the owner, and others while it waits.
 
     The owner calls `take` first.
@@ -31,7 +31,7 @@ class Turn:
         self._wake = wake
         self._lock = Lock()
         self._thread = 0
-        """The thread that has the turn; 0 if none has it."""
+        """The thread that has the lock; 0 if none has it."""
         self._until = 0.0
         """Time at which the owner wakes up without events; 0 if it does not wait."""
         self._error: BaseException | None = None
@@ -39,16 +39,16 @@ class Turn:
 
     @property
     def is_mine(self) -> bool:
-        """Whether the calling thread has the turn."""
+        """Whether the calling thread has the lock."""
         return self._thread == get_ident()
 
     def take(self) -> None:
-        """Wait for the turn."""
+        """Wait for the lock."""
         self._lock.acquire()
         self._thread = get_ident()
 
     def give(self) -> None:
-        """End the turn."""
+        """Release the lock."""
         self._thread = 0
         self._lock.release()
 
