@@ -32,8 +32,8 @@ LISTED = (
     ),
     _listing(
         "wait",
-        "Who waits for what: held calls, joins and delays",
-        "nothing waits for a limit, a decision, a join or a delay",
+        "Who waits for what: held calls, missing values and delays",
+        "nothing waits for a limit, a decision, values or a delay",
     ),
     _listing(
         "scheduler",

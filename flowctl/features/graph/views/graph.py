@@ -69,10 +69,10 @@ class Graph(PanelledView):
         ("⣀⠔⠒ 14/s 2ms", "calls of the last minutes; present rate; mean duration"),
         ("✗", "dead letters, recent failures, or it cannot start"),
         ("▲", "all executors busy, bottleneck, or held by its rate limit"),
-        ("◌ ↻ ◇", "held, awaits a person, a gather or a join; retries; waiting or delayed"),
+        ("◌ ↻ ◇", "held, awaits a person or other values; retries; waiting or delayed"),
         ("169 waiting ▲", "the backlog of a line, which grows (▼ shrinks)"),
         ("dotted, dashed", "carries failures; leads back"),
-        ("faint", "between processors: a send or a step, which needs no plug"),
+        ("faint", "between processors: a send, or a step of a composition"),
         ("+ ~ -", "added, changed, removed by the draft"),
         ("✓ ✗ ●", "trial: result, failure, running"),
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from flowctl.base.text.formatting import plural
 from flowctl.features.monitoring.services import queue_rates
 from flowctl.features.monitoring.text.queue_rates import levels
+from flowctl.output.presenters import wording
 from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.listing import Board, Row, board
 from flowctl.output.render.basics.tones import Tone
@@ -54,4 +55,5 @@ class Queues(ListView):
 
 
 def _read(control: Control, network: str) -> Board:
-    return board(levels(queue_rates.list_rates(control, network), control.clock.now()))
+    table = levels(queue_rates.list_rates(control, network), control.clock.now())
+    return board(wording.table(control, table, network))
