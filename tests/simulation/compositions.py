@@ -1,4 +1,6 @@
-"""What a composition or canvas computes: "Compositions" of docs/reference/flows.md. It imports nothing of flowctl.
+"""What a composition or canvas computes: "Compositions" of docs/specification/flows.md.
+
+It imports nothing of flowctl.
 
 A composition is evaluated from its root, as an expression is. It remembers each step by its place, so the evaluation
 after a retry runs only the steps that have failed or were not reached.
