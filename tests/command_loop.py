@@ -95,14 +95,14 @@ def _reused_connections() -> Iterator[None]:
 
     def take(driver: PostgresDriver, options: dict[str, Any]) -> Any:
         try:
-            return idle[driver.place].pop()
+            return idle[driver.location].pop()
         except IndexError:
             return log_in(driver, options)
 
     def keep(driver: PostgresDriver, connection: Any) -> None:
         if driver.is_usable(connection):
             driver._watch.detach()
-            idle[driver.place].append(connection)
+            idle[driver.location].append(connection)
         else:
             hang_up(driver, connection)
 

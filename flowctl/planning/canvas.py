@@ -62,7 +62,7 @@ class Send(Move):
 
 @dataclass(frozen=True, slots=True)
 class Open(Move):
-    """Start a pattern; `total` is the length of its list, None if it has none."""
+    """Start a pattern; `total` is the length of its list, 0 if it has none."""
 
     name: str
     starts: int
@@ -107,7 +107,7 @@ class Break(Move):
     failure: Failure
 
 
-_Task = tuple[Path, Value | Failure, bool]
+_Pending = tuple[Path, Value | Failure, bool]
 """A position, a value, and whether the value is its result rather than its input."""
 
 
@@ -134,9 +134,9 @@ def fail_child(program: Node, path: Path, failure: Failure) -> Iterator[Move]:
     index = path[len(tolerant)]
     if isinstance(node, Guard):
         yield Hold(tolerant, failure)
-        yield _send((*tolerant, HANDLER), node.handler, _typed(failure))
+        yield _send((*tolerant, HANDLER), node.handler, _failure_value(failure))
     elif _catches(node):
-        yield Arrive(tolerant, index, _typed(failure), is_failure=True)
+        yield Arrive(tolerant, index, _failure_value(failure), is_failure=True)
     elif not (isinstance(node, Parallel) and node.omit):
         yield Arrive(tolerant, index, Value(msgspec.json.encode(failure)), is_failure=True)
     elif failure.reason == REMOVED:  # its message stays, and may be given to another task
@@ -145,7 +145,7 @@ def fail_child(program: Node, path: Path, failure: Failure) -> Iterator[Move]:
         yield Arrive(tolerant, index, Value(b""), is_failure=True)
 
 
-def _typed(failure: Failure) -> Value:
+def _failure_value(failure: Failure) -> Value:
     """Return a failure as a task receives it."""
     description = structs.replace(failure, step=UNSET)
     return Value(msgspec.json.encode({FAILURE_MARK: True, **msgspec.to_builtins(description)}))
@@ -159,40 +159,45 @@ def complete_list(program: Node, path: Path, value: Value) -> Iterator[Move]:
     return _follow(program, (path, value, True))
 
 
-def _follow(program: Node, first: _Task) -> Iterator[Move]:
+def _follow(program: Node, first: _Pending) -> Iterator[Move]:
     """Process all consequences in a loop; empty patterns complete at once, so there may be many."""
-    tasks = [first]
-    while tasks:
-        path, given, out = tasks.pop()
+    pending = [first]
+    while pending:
+        path, given, is_result = pending.pop()
         if isinstance(given, Failure):
             yield Break(path, given)
-        elif out:
-            yield from _up(program, path, given, tasks)
+        elif is_result:
+            yield from _pass_result_up(program, path, given, pending)
         else:
-            yield from _down(program, path, given, tasks)
+            yield from _pass_input_down(program, path, given, pending)
 
 
-def _down(program: Node, path: Path, value: Value, tasks: list[_Task]) -> Iterator[Move]:
+def _pass_input_down(
+    program: Node, path: Path, value: Value, pending: list[_Pending]
+) -> Iterator[Move]:
     node = at(program, path)
     if isinstance(node, Step):
         yield _send(path, node, value)
         return
     if isinstance(node, Guard | Deadline):
         yield _open_around_body(path, node)
-        tasks.append(((*path, BODY), value, False))
+        pending.append(((*path, BODY), value, False))
         return
-    parts = _parts(node, value)
-    if isinstance(parts, Failure):
-        tasks.append((path, parts, True))
+    inputs = _inputs_of_children(node, value)
+    if isinstance(inputs, Failure):
+        pending.append((path, inputs, True))
         return
-    total = 0 if isinstance(node, Pipeline) else len(parts)
-    yield Open(path, name_of(node), _starts(node, len(parts)), total)
-    if parts:
-        tasks.extend(((*path, i), part, False) for i, part in reversed(list(enumerate(parts))))
+    total = 0 if isinstance(node, Pipeline) else len(inputs)
+    yield Open(path, name_of(node), _calls_below(node, len(inputs)), total)
+    if inputs:
+        pending.extend(
+            ((*path, index), child_input, False)
+            for index, child_input in reversed(list(enumerate(inputs)))
+        )
     elif isinstance(node, Funnel):
-        tasks.append(((*path, 0), Value(_EMPTY), False))
+        pending.append(((*path, 0), Value(_EMPTY), False))
     else:
-        tasks.append((path, value if isinstance(node, Pipeline) else Value(_EMPTY), True))
+        pending.append((path, value if isinstance(node, Pipeline) else Value(_EMPTY), True))
 
 
 def _open_around_body(path: Path, node: Guard | Deadline) -> Open:
@@ -213,7 +218,7 @@ def _send(path: Path, step: Step, value: Value) -> Move:
     return Send(path, step, Value(body, BOUND))
 
 
-def _parts(node: Node, value: Value) -> list[Value] | Failure:
+def _inputs_of_children(node: Node, value: Value) -> list[Value] | Failure:
     """Return the inputs of the first children of a pattern."""
     if isinstance(node, Pipeline):
         return [value] if node.steps else []
@@ -227,37 +232,41 @@ def _parts(node: Node, value: Value) -> list[Value] | Failure:
         items = _ITEMS.decode(value.body if value.content_type == JSON else b"")
     except (msgspec.DecodeError, RecursionError):
         return Failure(type="segment", message="only a list can be divided into chunks")
-    cuts = range(0, len(items), node.size)
-    return [Value(_list(map(bytes, items[cut : cut + node.size]))) for cut in cuts]
+    chunk_starts = range(0, len(items), node.size)
+    return [
+        Value(_json_list(map(bytes, items[start : start + node.size]))) for start in chunk_starts
+    ]
 
 
 _ITEMS = decoding.json_decoder(list[msgspec.Raw])
 
 
-def _starts(node: Node, parts: int) -> int:
+def _calls_below(node: Node, inputs: int) -> int:
     if isinstance(node, Pipeline):
         return len(node.steps)
-    return parts + 1 if isinstance(node, Funnel) else parts
+    return inputs + 1 if isinstance(node, Funnel) else inputs
 
 
-def _up(program: Node, path: Path, value: Value, tasks: list[_Task]) -> Iterator[Move]:
+def _pass_result_up(
+    program: Node, path: Path, value: Value, pending: list[_Pending]
+) -> Iterator[Move]:
     if not path:
         yield End(path, value)
         return
     if not isinstance(at(program, path), Step):
         yield Close(path)
-    above = path[:-1]
+    parent = path[:-1]
     index = path[-1]
-    node = at(program, above)
+    node = at(program, parent)
     if isinstance(node, Pipeline) and index + 1 < len(node.steps):
-        tasks.append(((*above, index + 1), value, False))
+        pending.append(((*parent, index + 1), value, False))
     elif isinstance(node, Guard) and node.always:
-        yield Hold(above, value)
-        yield _send((*above, HANDLER), node.handler, NULL)
+        yield Hold(parent, value)
+        yield _send((*parent, HANDLER), node.handler, NULL)
     elif isinstance(node, Guard) or _is_last(node, index):
-        tasks.append((above, value, True))
+        pending.append((parent, value, True))
     else:
-        yield Arrive(above, index, Value(as_json(value)))
+        yield Arrive(parent, index, Value(as_json(value)))
 
 
 def _is_last(node: Node, index: int) -> bool:
@@ -267,7 +276,7 @@ def _is_last(node: Node, index: int) -> bool:
     return isinstance(node, Pipeline | Deadline)
 
 
-def _list(bodies: Iterable[bytes]) -> bytes:
+def _json_list(bodies: Iterable[bytes]) -> bytes:
     return b"[" + b",".join(bodies) + b"]"
 
 

@@ -44,7 +44,7 @@ class DiskSpace(Repository):
         """Return the bytes by which `used` can grow; None if its disk is not known to be here."""
         if not self.database.driver.shared:
             unused = self._pragma("freelist_count") * self._pragma("page_size")
-            return unused + shutil.disk_usage(Path(self.database.driver.place).parent).free
+            return unused + shutil.disk_usage(Path(self.database.driver.location).parent).free
         if folder := self._local_folder():
             with suppress(OSError):
                 return shutil.disk_usage(folder).free
@@ -84,7 +84,7 @@ class DiskSpace(Repository):
         return max(0, before - self._size())
 
     def _size(self) -> int:
-        files = (Path(f"{self.database.driver.place}{ending}") for ending in ("", "-wal"))
+        files = (Path(f"{self.database.driver.location}{ending}") for ending in ("", "-wal"))
         return sum(file.stat().st_size for file in files if file.exists())
 
     @reading
@@ -101,7 +101,7 @@ class DiskSpace(Repository):
         page = self._pragma("page_size")
         unused = self._pragma("freelist_count")
         used = page * (self._pragma("page_count") - unused)
-        location = self.database.driver.place
+        location = self.database.driver.location
         cause = (
             f"{size(page * unused)} of {location} are unused; "
             "it shrinks only if it is rewritten once"

@@ -291,7 +291,7 @@ def _statements(migration: str, driver: Driver) -> list[str]:
     `${fresh}` is the procedure of `postgres_commit.py`. `${input_refers}` and `${body_refers}` are
     the conditions that these columns refer to a large value.
     """
-    substitutions = driver.words | {"fresh": ""}
+    substitutions = driver.substitutions | {"fresh": ""}
     substitutions |= {
         f"{name}_refers": value_tables.contains(driver, name) for name in ("input", "body")
     }

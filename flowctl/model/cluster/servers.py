@@ -60,10 +60,12 @@ class Member(Struct, frozen=True, kw_only=True):
     @property
     def hostname(self) -> str:
         """The name or the address of its host."""
-        place = self.host.rpartition("@")[2]
-        if place.count(":") > 1 and not place.startswith("["):
-            return place
-        return place[1:].partition("]")[0] if place.startswith("[") else place.partition(":")[0]
+        address = self.host.rpartition("@")[2]
+        if address.count(":") > 1 and not address.startswith("["):
+            return address
+        return (
+            address[1:].partition("]")[0] if address.startswith("[") else address.partition(":")[0]
+        )
 
 
 def place_of(hostname: str, port: int, default_port: int) -> str:

@@ -284,7 +284,7 @@ def install(database: Database) -> None:
     Raises:
         Refused: accounts are impossible here; the remedy says what to change.
     """
-    location = database.driver.place
+    location = database.driver.location
     owner, is_owner = _owner(database)
     if _installed_version(database):
         return
@@ -339,7 +339,7 @@ def _owner(database: Database) -> tuple[str, bool]:
     owner, is_owner, may_create_roles = database.execute(_OWNER).fetchone()
     if not may_create_roles:
         raise Refused(
-            f"the owner of the tables, {owner}, may not create roles in {database.driver.place}",
+            f"the owner of the tables, {owner}, may not create roles in {database.driver.location}",
             remedy=f'as a superuser of Postgres: ALTER ROLE "{owner}" CREATEROLE',
         )
     return owner, is_owner

@@ -110,7 +110,7 @@ class Accounts(Repository):
         self.database.execute(f"SET LOCAL lock_timeout = '25s'; {account_sql.LOCK}")
         if not account_sql.is_current(self.database):
             raise Refused(
-                f"{self.database.driver.place} has the rules for accounts of another version of "
+                f"{self.database.driver.location} has the rules for accounts of another version of "
                 "flowctl",
                 remedy="as the owner of the tables: flowctl db migrate",
             )
@@ -161,7 +161,7 @@ class Accounts(Repository):
 
         if not self._is_served:
             raise Refused(
-                f"{self.database.driver.place} has no accounts: "
+                f"{self.database.driver.location} has no accounts: "
                 "whoever can open this file may do everything",
                 remedy="move to Postgres: `flowctl backup` and `flowctl recover`",
             )
@@ -276,7 +276,7 @@ class Accounts(Repository):
         (rights,) = self.database.execute(query, (account.name,)).fetchone()
         if account.rights - {Right.ADMINISTER} and not rights:
             raise Refused(
-                f"{self.database.driver.place} does not know the role {account.role} yet",
+                f"{self.database.driver.location} does not know the role {account.role} yet",
                 remedy="as the owner of the tables: flowctl db migrate",
             )
 

@@ -152,7 +152,7 @@ class PostgresDriver(Driver):
 
     name = "Postgres"
     shared = True
-    words = {
+    substitutions = {
         "text": 'TEXT COLLATE "C"',
         "blob": "BYTEA",
         "real": "DOUBLE PRECISION",
@@ -183,7 +183,7 @@ class PostgresDriver(Driver):
             ) from error
         self._driver = psycopg2
         self.errors: type[Exception] = psycopg2.Error
-        self.place = redact(url)
+        self.location = redact(url)
         self._watch = StatementTimeout()
         self._dsn = self._options(url)
         self.servers = _servers(self._dsn)
@@ -201,7 +201,7 @@ class PostgresDriver(Driver):
         try:
             return _CONNECTION | _select_primary(parse_dsn(url))
         except self.errors as error:
-            raise Misconfigured(f"{self.place}: {str(error).strip()}") from error
+            raise Misconfigured(f"{self.location}: {str(error).strip()}") from error
 
     def compiler(self, run: Callable[..., Any]) -> Any:
         """Return the peewee database that writes SQL of this dialect and executes by `run`."""
@@ -252,7 +252,7 @@ class PostgresDriver(Driver):
                 return cursor.fetchone()
         except self.errors as error:
             failure = self.understand(error).error
-            failure.message = failure.message.removeprefix(f"{self.place}: ")
+            failure.message = failure.message.removeprefix(f"{self.location}: ")
             raise failure from error
 
     def _leave_spare(self, connection: Any) -> None:
@@ -410,7 +410,7 @@ class PostgresDriver(Driver):
         """Classify an error of psycopg2."""
         code = getattr(error, "pgcode", None) or ""
         message = " ".join(str(error).split())
-        text = f"{self.place}: {_reasons_by_host(message) or _PREAMBLE.sub('', message)}"
+        text = f"{self.location}: {_reasons_by_host(message) or _PREAMBLE.sub('', message)}"
         if code in {"42P01", "42703"}:
             return DriverError(Kind.SCHEMA, StateUnavailable(text))
         if code in _AGAIN or code.startswith("53"):
@@ -425,7 +425,7 @@ class PostgresDriver(Driver):
             remedy = TOO_MANY_REMEDY if TOO_MANY.search(text) else self._outage_remedy(text)
             return DriverError(Kind.LOST, StateUnavailable(text, remedy=remedy))
         if code == "42501" and not _NO_SCHEMA.search(text):
-            return DriverError(Kind.FINAL, account_errors.explain_denial(error, self.place))
+            return DriverError(Kind.FINAL, account_errors.explain_denial(error, self.location))
         return DriverError(Kind.FINAL, _permanent_error(code, text))
 
     def _outage_remedy(self, text: str) -> str:
@@ -508,7 +508,7 @@ class PostgresDriver(Driver):
         """Return one line that describes this database."""
         cursor.execute("SELECT current_setting('server_version'), current_database()")
         version, database = cursor.fetchone()
-        return f"Postgres {version}, database {database} at {self.place}: ok"
+        return f"Postgres {version}, database {database} at {self.location}: ok"
 
 
 def _array(values: Sequence[Any]) -> str | list[Any]:
@@ -604,5 +604,7 @@ def _reasons_by_host(message: str) -> str:
         for host, port, why in zip(parts[::3], parts[1::3], parts[2::3], strict=True)
     }
     return (
-        "; ".join(f"{place}: {why}" for place, why in by_host.items()) if len(by_host) > 1 else ""
+        "; ".join(f"{address}: {why}" for address, why in by_host.items())
+        if len(by_host) > 1
+        else ""
     )

@@ -88,7 +88,7 @@ class SqliteDriver(Driver):
     name = "SQLite"
     shared = False
     errors = sqlite3.Error
-    words = {
+    substitutions = {
         "text": "TEXT",
         "blob": "BLOB",
         "real": "REAL",
@@ -106,7 +106,7 @@ class SqliteDriver(Driver):
 
     def __init__(self, url: str) -> None:
         self.path, self._synchronous = _parse(url)
-        self.place = str(self.path)
+        self.location = str(self.path)
         self._bells = Path(f"{self.path}.bells")
         self._known = 0
         """Inode of the file used last."""
@@ -203,7 +203,7 @@ class SqliteDriver(Driver):
         try:
             gate.enter(timeout)
         except TimeoutError as error:
-            raise StateUnavailable(f"{self.place}: {error.strerror}") from error
+            raise StateUnavailable(f"{self.location}: {error.strerror}") from error
         except OSError:
             pass
 
@@ -218,7 +218,9 @@ class SqliteDriver(Driver):
     def check_space(self, cursor: Any) -> None:
         """Check the file system: a change without effect writes nothing."""
         if not shutil.disk_usage(self.path.parent).free:
-            raise StateUnavailable(f"{self.place}: the disk is full", remedy="free some disk space")
+            raise StateUnavailable(
+                f"{self.location}: the disk is full", remedy="free some disk space"
+            )
 
     def pages(self, cursor: Any, query: str, size: int) -> Iterator[Sequence[Any]]:
         """Yield the rows of a query in parts."""
@@ -255,14 +257,14 @@ class SqliteDriver(Driver):
 
     def _inode(self) -> int:
         try:
-            return os.stat(self.place).st_ino  # noqa: PTH116 - for each unit of work
+            return os.stat(self.location).st_ino  # noqa: PTH116 - for each unit of work
         except OSError:
             return 0
 
     def understand(self, error: Exception) -> DriverError:
         """Classify an error of SQLite."""
         code = getattr(error, "sqlite_errorcode", 0) & 0xFF
-        text = f"{self.place}: {error}"
+        text = f"{self.location}: {error}"
         if code in {sqlite3.SQLITE_BUSY, sqlite3.SQLITE_LOCKED}:
             return DriverError(
                 Kind.AGAIN, StateUnavailable(text, remedy="another process is writing")

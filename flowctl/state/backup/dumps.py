@@ -297,7 +297,7 @@ class _Loading:
                 continue
             if self._database.execute(f'SELECT 1 FROM "{table}" LIMIT 1').fetchone():
                 raise Refused(
-                    f"{driver.place} is not empty: its table {table} has rows",
+                    f"{driver.location} is not empty: its table {table} has rows",
                     remedy="use a new database, or replace this one: "
                     "flowctl recover FILE --replace",
                 )

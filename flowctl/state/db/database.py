@@ -163,7 +163,7 @@ class Database(ProcessBound):
             return self._run_for_send(work, mode)
         deadline = self._timer.monotonic() + time_left(DATABASE_TIMEOUT)
         if not session.lock.acquire(timeout=time_left(4 * DATABASE_TIMEOUT)):
-            raise _Busy(f"{self.driver.place}: the connection is busy")
+            raise _Busy(f"{self.driver.location}: the connection is busy")
         try:
             return work() if session.working else self._persist(session, work, mode, deadline)
         finally:
@@ -403,7 +403,7 @@ class Database(ProcessBound):
 
     def _unknown_outcome(self, why: str = "") -> OutcomeUnknown:
         return OutcomeUnknown(
-            f"unknown whether the change took effect{why or f' in {self.driver.place}'}",
+            f"unknown whether the change took effect{why or f' in {self.driver.location}'}",
             remedy="check the result before repeating it",
         )
 

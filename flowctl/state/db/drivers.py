@@ -95,13 +95,13 @@ class Driver(Protocol):
     """The driver of one database system; by default it lacks what not every system has."""
 
     name: str
-    place: str
+    location: str
     """Where the database is, without its password, for people."""
     shared: bool
     """Whether all threads use one connection; callers also take it for "this is Postgres"."""
     errors: type[Exception]
     """The base class of the driver's errors."""
-    words: dict[str, str]
+    substitutions: dict[str, str]
     """For migrations: the column types, and `postgres`, which begins a line that SQLite ignores."""
     has_procedures: bool = False
     """Whether the server has stored procedures."""

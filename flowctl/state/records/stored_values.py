@@ -56,7 +56,7 @@ class StoredValues(Repository):
     @property
     def home(self) -> Path:
         """The folder of the store `home`, beside the SQLite file."""
-        return Path(self.database.driver.place).with_name("values")
+        return Path(self.database.driver.location).with_name("values")
 
     @reading
     def settings(self) -> list[StoreSetting]:
