@@ -23,7 +23,7 @@ from flowctl.cli.frame.parameters import RanBy, Watch
 from flowctl.cli.frame.session import session_of
 from flowctl.cli.frame.watch import text, watch_all
 from flowctl.errors import InvalidInput
-from flowctl.features.monitoring.pages.hosts import HostTable
+from flowctl.features.monitoring.pages.hosts import read_host_table
 from flowctl.features.monitoring.pages.task_loads import TaskTable
 from flowctl.features.monitoring.services import queue_rates, resource_usage
 from flowctl.features.monitoring.text.queue_rates import levels
@@ -93,10 +93,10 @@ def top(
             _show([shape_table(table, flags) for table in read_tables()], flags)
 
 
-def _tables(control: Control, names: Iterable[str], hosts: HostTable) -> list[Table]:
+def _tables(control: Control, names: Iterable[str]) -> list[Table]:
     """Return the selected tables, the busiest objects first; shared data is read once."""
     rates = queue_rates.list_rates(control)
-    return [wording.table(control, _table(control, name, rates, hosts)) for name in names]
+    return [wording.table(control, _table(control, name, rates)) for name in names]
 
 
 def _reader(control: Control, what: str) -> Callable[[], list[Table]]:
@@ -104,13 +104,13 @@ def _reader(control: Control, what: str) -> Callable[[], list[Table]]:
     if what == "tasks":
         table = TaskTable()
         return lambda: [wording.table(control, table.read(control))]
-    return partial(_tables, control, [what] if what else USUAL, HostTable())
+    return partial(_tables, control, [what] if what else USUAL)
 
 
-def _table(control: Control, name: str, rates: Sequence[QueueRates], hosts: HostTable) -> Table:
+def _table(control: Control, name: str, rates: Sequence[QueueRates]) -> Table:
     now = control.clock.now()
     if name == "hosts":
-        return sort_table(hosts.read(control), "-cpu_percent")
+        return sort_table(read_host_table(control), "-cpu_percent")
     if name == "processors":
         return loads(resource_usage.loads(control, rates), now)
     shown = [queue for queue in rates if queue.total or queue.in_rate]

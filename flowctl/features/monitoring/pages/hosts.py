@@ -8,10 +8,7 @@ from flowctl.output.render.basics.table import Table
 from flowctl.services.control import Control
 
 
-class HostTable:
-    """Reads the table repeatedly."""
-
-    def read(self, control: Control) -> Table:
-        """Return the hosts with their resources and roles."""
-        members = servers.recent_members(control)
-        return host_table(hosts.list_hosts(control, members), control.clock.now())
+def read_host_table(control: Control) -> Table:
+    """Return the hosts with their resources and roles."""
+    members = servers.recent_members(control)
+    return host_table(hosts.list_hosts(control, members), control.clock.now())

@@ -30,6 +30,7 @@ _LONGEST = 300
 """The maximum length of a problem without its advice."""
 _VIEWS = {
     "broker": "queues",
+    "members": "hosts",
     "scheduler": "schedulers",
     "standby": "schedulers",
     "versions": "workers",

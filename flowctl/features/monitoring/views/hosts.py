@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from flowctl.base.text.formatting import plural
-from flowctl.features.monitoring.pages.hosts import HostTable
+from flowctl.features.monitoring.pages.hosts import read_host_table
 from flowctl.model.states import GONE
 from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.listing import Board, board, in_order
@@ -11,7 +11,6 @@ from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
-from flowctl.tui.core.view_history import ViewLocation
 
 _WITH_SERVERS = (
     *("name", "status", "cpu_percent", "memory_percent", "disk_percent"),
@@ -30,16 +29,12 @@ class HostsView(ListView):
     kind = "agent"
     period = 2.0
 
-    def __init__(self, location: ViewLocation) -> None:
-        super().__init__(location)
-        self._table = HostTable()
-
     def reader(self) -> Read:
         """Read the hosts with their recent metrics."""
         return self._read
 
     def _read(self, control: Control) -> Board:
-        table = self._table.read(control)
+        table = read_host_table(control)
         has_servers = any(row["postgres"] or row["rabbitmq"] for row in table.items)
         return board(in_order(table, _WITH_SERVERS) if has_servers else table)
 

@@ -279,7 +279,8 @@ class OverviewView(Dashboard):
         notes = {
             "networks": f"concurrency {running} of {desired}",
             "queues": f"{count(waiting)} waiting" if waiting else "",
-            "hosts": f"{up} of {len(summary.agents)} up",
+            # The host of the database may be the one that is down.
+            "hosts": f"{'?' if self._shown[1] else up} of {len(summary.agents)} up",
         }
         if len(summary.agents) > 1 and "usage" in (self._charts.value or ()):
             notes["hosts"] += f" · chart of {self._host}"
