@@ -379,8 +379,9 @@ def serve(name: str) -> None:
                 import_module(module.name)
     for daemon in ("agentd", "schedulerd"):
         import_module(f"{daemon}.__main__")
-    with suppress(ModuleNotFoundError):  # typer has its own click since 0.26
-        import_module("typer._click.decorators")  # most commands import it later
+    for lazy in ("tabulate", "typer._click.decorators"):  # most commands import them later
+        with suppress(ModuleNotFoundError):  # typer has its own click since 0.26
+            import_module(lazy)
     _build_commands()
     _read_all_tables()
     server = Server(name)

@@ -19,7 +19,7 @@ HEAVY = (
     "psycopg",
     "psycopg2",
 )
-STATE = ("peewee", "yaml", "sqlite3")
+STATE = ("peewee", "tabulate", "yaml", "sqlite3")
 UNUSED = (
     "importlib.metadata",
     "tomllib",
@@ -71,7 +71,7 @@ def test_listing_with_rows_imports_only_what_it_shows(tmp_path: Path) -> None:
     recipe.write_text(RECIPE)
     imported_modules(tmp_path, "apply", str(recipe), "-y")
     found = imported_modules(tmp_path, "ls", "processors")
-    assert "flowctl.output.render.networks.flow_tables" in found
+    assert "tabulate" in found
     assert [name for name in (*HEAVY, *UNUSED) if name in found] == []
 
 

@@ -20,6 +20,7 @@ from msgspec.structs import replace
 from flowctl.base.regex import lazy_compile
 from flowctl.base.system import ssh_calls
 from flowctl.base.text.formatting import harmless, plural, printable
+from flowctl.cli.frame.aligned_columns import aligned_lines
 from flowctl.cli.frame.flags import Flags, OutputFormat, colorful
 from flowctl.cli.frame.handled_options import HANDLED, WARNINGS, note_handled
 from flowctl.cli.frame.output_filters import run_jq, shape_table
@@ -424,14 +425,7 @@ def grid(table: Table, flags: Flags) -> str:
     titles = [table.columns[index].title for index in shown_columns]
     if flags.headers:
         rows.insert(0, titles)
-    widths = [max(map(text_width.size, cells)) for cells in zip(*rows, strict=True)]
-    lines = []
-    for row in rows:
-        cells = [
-            text_width.pad(cell, width, right=table.columns[index].right)
-            for cell, width, index in zip(row, widths, shown_columns, strict=True)
-        ]
-        lines.append("  ".join(cells).rstrip())
+    lines = aligned_lines(rows, [table.columns[index].right for index in shown_columns])
     if colorful(flags.color):
         lines = [colorize_status(line) for line in lines]
     return "\n".join(lines) + "\n"
