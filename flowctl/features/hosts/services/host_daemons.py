@@ -37,7 +37,6 @@ from flowctl.errors import Refused
 from flowctl.features.hosts.rules import host_install
 from flowctl.features.hosts.rules.host_install import HostConfig
 from flowctl.features.hosts.services import host_launcher, host_logins, systemd_units
-from flowctl.features.hosts.services.backups import backup_timer
 from flowctl.features.hosts.services.host_logins import HostFiles, PasswordAnswer, PasswordRequest
 from flowctl.services import waiting
 from flowctl.services.daemons import local_daemons
@@ -354,7 +353,7 @@ def _start_units(config: HostConfig, programs: list[str], *, changed: bool) -> b
     for name, url in (("state", config.state), ("broker", config.broker)):
         write_atomically(STORE / f"flowctl.{name}", url.encode())
     _write_accounts(config)
-    backup_timer.update_time()
+    systemd_units.update_backup_time()
     states = {unit.name: unit.active for unit in systemd_units.status()}
     # `enable --now` would only wait for a daemon that is starting with the earlier configuration.
     ran = [name for name, state in states.items() if state in ("active", "activating")]

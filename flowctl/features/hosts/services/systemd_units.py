@@ -17,6 +17,7 @@ from msgspec import Struct
 from flowctl.base import decoding
 from flowctl.base.config import credentials, toml_source
 from flowctl.errors import Denied, InvalidInput, Refused
+from flowctl.features.hosts.rules.nightly_backups import FORMER_TIME, TIME, TIMER
 from flowctl.features.hosts.services import subordinate_ids
 from flowctl.services.daemons.distribution import REINSTALL
 from flowctl.services.daemons.local_daemons import message_of
@@ -357,6 +358,14 @@ def last_words_in(journal: bytes) -> str:
         if entry.pid == entries[-1].pid
     ]
     return " ".join(" ".join(map(message_of, texts)).split()) or "its log is empty"
+
+
+def update_backup_time(folder: Path = TARGET) -> None:
+    """Move the backups from the time of an earlier release; systemd must then reload."""
+    file = folder / TIMER
+    former = f"OnCalendar={FORMER_TIME}\n"
+    if file.exists() and former in (text := file.read_text()):
+        file.write_text(text.replace(former, f"OnCalendar={TIME}\n"))
 
 
 def present() -> bool:

@@ -21,7 +21,7 @@ from flowctl.features.backup.services.nightly import BackupJob
 from flowctl.features.hosts.rules.host_install import HostFacts
 from flowctl.features.hosts.rules.nightly_backups import OFF, TIME, BackupPlace
 from flowctl.features.hosts.rules.servers.facts import ServersFacts
-from flowctl.features.hosts.services import host_access, host_install, host_survey
+from flowctl.features.hosts.services import host_access, host_install, host_survey, systemd_units
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.backups import backup_timer, cluster_key
 from flowctl.features.hosts.services.backups.backup_setup import BackupSetup, missing_warnings
@@ -218,7 +218,7 @@ def test_an_upgrade_moves_only_the_former_time_of_the_backups(
     )
     timer = tmp_path / backup_timer.TIMER
     timer.write_text(f"[Timer]\nOnCalendar={before}\n")
-    backup_timer.update_time(tmp_path)
+    systemd_units.update_backup_time(tmp_path)
     assert timer.read_text() == f"[Timer]\nOnCalendar={after}\n"
 
 

@@ -19,7 +19,7 @@ from flowctl.base.system.files import write_atomically
 from flowctl.errors import Misconfigured
 from flowctl.features.backup.services.nightly import BackupJob
 from flowctl.features.hosts.rules import nightly_backups
-from flowctl.features.hosts.rules.nightly_backups import FOLDER, FORMER_TIME, TIME
+from flowctl.features.hosts.rules.nightly_backups import FOLDER, TIME
 from flowctl.features.hosts.services import systemd_units
 
 USER = "flowctl-backup"
@@ -92,14 +92,6 @@ def install(job: BackupJob) -> None:
     (systemd_units.TARGET / TIMER).write_text(_TIMER_TEXT)
     systemd_units.run_as_root(["systemctl", "daemon-reload"])
     systemd_units.run_as_root(["systemctl", "enable", "--quiet", "--now", TIMER])
-
-
-def update_time(folder: Path = systemd_units.TARGET) -> None:
-    """Move a timer from the time of an earlier release; systemd must then load its units."""
-    file = folder / TIMER
-    former = f"OnCalendar={FORMER_TIME}\n"
-    if file.exists() and former in (text := file.read_text()):
-        file.write_text(text.replace(former, f"OnCalendar={TIME}\n"))
 
 
 def read_job() -> BackupJob:
