@@ -11,6 +11,7 @@ import ssl
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
+from contextlib import suppress
 from functools import partial
 from math import inf
 from typing import TypeVar
@@ -272,7 +273,7 @@ def _responds(hostname: str, port: int, timeout: float, with_handshake: bool) ->
                 context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
                 context.check_hostname = False
                 context.verify_mode = ssl.CERT_NONE
-                context.wrap_socket(plain, server_hostname=hostname).close()
+                _close_in_order(context.wrap_socket(plain, server_hostname=hostname))
             else:
                 plain.shutdown(socket.SHUT_WR)
                 plain.recv(1)
@@ -281,3 +282,11 @@ def _responds(hostname: str, port: int, timeout: float, with_handshake: bool) ->
     except (OSError, UnicodeError):
         return False
     return True
+
+
+def _close_in_order(connection: socket.socket) -> None:
+    """Unread data, such as tickets of TLS 1.3, would reset it; Patroni then logs a traceback."""
+    with connection, suppress(OSError):
+        connection.shutdown(socket.SHUT_WR)
+        while connection.recv(4096):
+            pass
