@@ -124,7 +124,7 @@ class ClusterUpdate:
             Refused: a step failed; another run continues there.
         """
         for member in self._members:
-            member_setup.update_settings(member, member.facts.member)
+            member_setup.update_settings(member, member.facts.member, member.facts.members)
 
     def set_up_backups(self, outcomes: list[HostOutcome]) -> list[HostOutcome]:
         """Set the backups up if all hosts are upgraded; return their outcomes, with a failure."""

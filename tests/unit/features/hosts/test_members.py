@@ -378,7 +378,8 @@ def test_a_primary_that_was_cut_off_cannot_take_over_again(version: str, section
     facts = fresh("h1", version=version)
     settings = yaml.safe_load(member_files.patroni_settings("h1", THREE, facts))
     assert settings[section]["hosts"] == ["h2:2379", "h3:2379"]
-    assert settings[section]["use_proxies"]
+    # With version 3 and this option, Patroni does not start while the first of them is down.
+    assert settings[section]["use_proxies"] == (section == "etcd")
     etcd = member_files.etcd_settings("h1", THREE, facts, token="t", is_founding=True)
     assert ("ETCD_ENABLE_V2=true" in etcd) == (section == "etcd")
 

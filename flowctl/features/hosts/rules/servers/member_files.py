@@ -163,9 +163,10 @@ def patroni_settings(name: str, members: Sequence[str], facts: ServersFacts) -> 
         "ctl": {"certfile": pem, "keyfile": pem, "cacert": AUTHORITY},
         "etcd" if _needs_etcd_v2(facts) else "etcd3": {
             "protocol": "https",
-            # Never its own etcd: on a host that is cut off, that still names the former primary.
             "hosts": [f"{member}:{ETCD_PORT}" for member in members if member != name],
-            "use_proxies": True,
+            # With version 2, never its own etcd: on a host that is cut off, that still names the
+            # former primary. With version 3, Patroni would not start while the first host is down.
+            "use_proxies": _needs_etcd_v2(facts),
             "cacert": AUTHORITY,
             "cert": pem,
             "key": pem,

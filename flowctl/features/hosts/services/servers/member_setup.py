@@ -79,10 +79,10 @@ def bring_up(group: Sequence[Member], kept: ServersSecrets) -> None:
         _on_each(group, _await_postgres)
     for member in group:
         if member.plan.is_new or member.plan.facts.is_outdated_member:
-            update_settings(member.host, member.plan.name)
+            update_settings(member.host, member.plan.name, member.plan.members)
 
 
-def update_settings(host: ServersHost, name: str) -> None:
+def update_settings(host: ServersHost, name: str, all_names: Sequence[str]) -> None:
     """Give the member with a name the settings of this release; no server restarts.
 
     Raises:
@@ -91,6 +91,9 @@ def update_settings(host: ServersHost, name: str) -> None:
     with host.connect() as shell:
         shell.report("updating the settings of the member")
         setup.write_files(shell, member_settings.files(name, member_files.PATRONI_FILE))
+        if host.facts.is_outdated_member:
+            patroni = member_files.patroni_settings(name, all_names, host.facts)
+            setup.run(shell, member_scripts.CONFIGURE_PATRONI, stdin=patroni)
         setup.run(shell, member_scripts.ADD_SHARED_SETTINGS, *member_settings.shared_changes())
         setup.run(shell, member_scripts.END_UPDATE)
 
