@@ -23,6 +23,7 @@ from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.leader.snapshot import SnapshotReader
 from flowctl.services.queues import queues
 from flowctl.state.backends.silent_hosts import find_silent
+from flowctl.state.store import open_store
 from tests import stores
 from tests.cluster import until
 from tests.servers.postgres import PostgresServer
@@ -178,6 +179,14 @@ def test_a_single_server_has_no_findings_and_a_silent_member_is_named(
         with opened(tmp_path, state=url) as control:
             silent, _ = servers.survey(control, None, 0.2).members
     assert (silent.host, silent.fault) == (f"127.0.0.1:{port}", "does not respond")
+
+
+@pytest.mark.slow
+def test_silent_servers_do_not_get_the_whole_timeout_each() -> None:
+    with silent_port() as first, silent_port() as second:
+        url = f"postgresql://127.0.0.1:{first},127.0.0.1:{second}/flowctl"
+        with closing(open_store(url)) as store:
+            assert store._database.driver._with_silent_last() == {"connect_timeout": "2"}
 
 
 @pytest.mark.slow("servers")

@@ -70,6 +70,8 @@ _BEGIN = {
 _MANY_ROWS = 64
 """Rows from which an array for each column is faster than JSON, though it takes longer to plan."""
 PORT = 5432
+_SHORTEST_CONNECTING = 2
+"""The least `connect_timeout` of libpq."""
 CONNECTING = 5
 """Timeout of connecting in seconds."""
 _CROWDED_PAUSE = (1.0, 6.0)
@@ -228,13 +230,15 @@ class PostgresDriver(Driver):
         return connection
 
     def _with_silent_last(self) -> dict[str, str]:
-        """Return the lists of hosts and ports in an order that does not wait for a lost host."""
+        """Return the options with which libpq waits least for lost hosts."""
         servers = _servers(self._dsn)
         if len(servers) < 2 or "hostaddr" in self._dsn:
             return {}
         from flowctl.state.backends.silent_hosts import find_silent
 
         silent = find_silent([server for server in servers if not server[0].startswith(("/", "@"))])
+        if len(silent) == len(servers) and self._dsn["connect_timeout"] == str(CONNECTING):
+            return {"connect_timeout": str(_SHORTEST_CONNECTING)}
         return _listed([servers[server] for server in sorted(servers, key=silent.__contains__)])
 
     def query_server(self, server: tuple[str, int], query: str) -> Any:
@@ -304,7 +308,7 @@ class PostgresDriver(Driver):
         left = until_deadline()
         if left >= CONNECTING:
             return {}
-        return {"connect_timeout": max(2, ceil(left))}  # the minimum of libpq is two seconds
+        return {"connect_timeout": max(_SHORTEST_CONNECTING, ceil(left))}
 
     def hang_up(self, connection: Any) -> None:
         """Close a connection in any state."""

@@ -11,6 +11,8 @@ from flowctl.base.clock import SystemClock
 
 TIMEOUT = 0.3
 """Seconds; a host that is only slower is still tried, after the others."""
+FIRST_ANSWER = 2.0
+"""Seconds to wait while no host has answered: the network may be slow."""
 
 
 def find_silent(servers: Collection[tuple[str, int]]) -> set[tuple[str, int]]:
@@ -26,6 +28,8 @@ def find_silent(servers: Collection[tuple[str, int]]) -> set[tuple[str, int]]:
                 connection.setblocking(False)
                 connection.connect_ex(address)
                 pending.register(connection, selectors.EVENT_WRITE, server)
+        if len(servers) > 1 and len(pending.get_map()) == len(servers):
+            pending.select(FIRST_ANSWER)
         deadline = clock.monotonic() + TIMEOUT
         while pending.get_map() and (ready := pending.select(deadline - clock.monotonic())):
             for key, _ in ready:
