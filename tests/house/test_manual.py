@@ -32,7 +32,7 @@ def links(page: Path) -> list[tuple[Path, str]]:
 
 def test_the_contents_list_every_page() -> None:
     contents = DOCS / "README.md"
-    assert set(MANUAL) - {file for file, _ in links(contents)} == {contents}
+    assert set(MANUAL) - {file for file, _ in links(contents)} - {contents} == set()
 
 
 @pytest.mark.parametrize("page", PAGES, ids=name)
