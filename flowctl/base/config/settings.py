@@ -86,7 +86,7 @@ class Settings:
     embedded.
     """
     network: str = ""
-    """Network of commands that name none."""
+    """App that commands use if you name no app."""
     environment_name: str = ""
     """Environment of commands and senders; empty for production. No file sets it."""
     agent: str = field(default_factory=socket.gethostname)
