@@ -55,7 +55,7 @@ def check_patterns(allowed: Iterable[str]) -> None:
         if (
             pattern not in ("*", "code", "project")
             and not is_named
-            and source_addresses.place_of(pattern) is None
+            and source_addresses.normalized_address(pattern) is None
         ):
             raise Misconfigured(
                 f'allowed_sources: invalid pattern "{redact(pattern)}"',

@@ -94,8 +94,8 @@ class IndexSettings:
     def indexes(self) -> list[str]:
         """Where packages are searched, for messages."""
         default = [] if self._has_no_index else [self.mirror or PYPI]
-        extras = [*self._uv_extras(), *self._places("extra-index-url")]
-        return [*default, *extras, *self._places("find-links")]
+        extras = [*self._uv_extras(), *self._pip_locations("extra-index-url")]
+        return [*default, *extras, *self._pip_locations("find-links")]
 
     @property
     def _has_no_index(self) -> bool:
@@ -122,10 +122,10 @@ class IndexSettings:
             options.append("--no-index")
         if self.pip_index:
             variables["UV_DEFAULT_INDEX"] = self.pip_index
-        if links := self._places("find-links"):
+        if links := self._pip_locations("find-links"):
             of_uv = self._variables.get("UV_FIND_LINKS")
             variables["UV_FIND_LINKS"] = ",".join(filter(None, [of_uv, *links]))
-        if extras := self._places("extra-index-url"):
+        if extras := self._pip_locations("extra-index-url"):
             of_uv = self._variables.get("UV_EXTRA_INDEX_URL")
             variables["UV_EXTRA_INDEX_URL"] = " ".join(filter(None, [of_uv, *extras]))
         if extras and not self._uv_extras():
@@ -154,10 +154,10 @@ class IndexSettings:
         }
         if self.uv_index:
             variables["UV_DEFAULT_INDEX"] = self.uv_index
-        places = (_path_of(place) for key in _FILES for place in self._places(key))
+        places = (_path_of(place) for key in _FILES for place in self._pip_locations(key))
         return variables, [path for path in places if path.startswith("/")]
 
-    def _places(self, key: str) -> list[str]:
+    def _pip_locations(self, key: str) -> list[str]:
         """Return the values of a setting of pip, without missing folders.
 
         pip ignores these, but uv does not.

@@ -1,7 +1,7 @@
 """Give packages imported from a checkout what an installation would: metadata and scripts.
 
 The packages of the project itself are not installed, so that an edit needs no new environment. An
-installer would search an index for one that another package requires. So it gets a *placeholder*: a
+installer would search an index for one that another package requires. So the installer gets a
 wheel with the name, version and dependencies, but no code. `site` is the folder `site-packages`.
 """
 
@@ -19,7 +19,7 @@ from flowctl.recipe.dependencies.collected import LocalProject, name_in
 
 _WHEEL = "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
 _MARK = "FLOWCTL"
-"""A file by which the metadata of a placeholder is recognized."""
+"""A file by which the metadata of an empty wheel is recognized."""
 _SCRIPT_NAME = re.compile(r"\w[\w.+-]*")
 _SCRIPT_TARGET = re.compile(r"\s*([\w.]+)\s*:\s*([\w.]+)")
 _SCRIPT = """\
@@ -35,7 +35,7 @@ if __name__ == "__main__":
 """A program for both the shell and Python: a line with `#!` cannot have every path."""
 
 
-def placeholder(folder: Path, name: str, package: LocalProject) -> Path:
+def empty_wheel(folder: Path, name: str, package: LocalProject) -> Path:
     """Write a wheel that has only the dependencies of a package, and return it."""
     lines = [f"Requires-Dist: {requirement}" for requirement in package.requires]
     stem = _stem(name, package)
@@ -48,7 +48,7 @@ def placeholder(folder: Path, name: str, package: LocalProject) -> Path:
 
 
 def write_metadata(site: Path, packages: Mapping[str, LocalProject]) -> None:
-    """Replace an environment's placeholders with the versions and entry points of `packages`."""
+    """Replace an environment's empty wheels with the versions and entry points of `packages`."""
     for mark in list(site.glob(f"*.dist-info/{_MARK}")):
         shutil.rmtree(mark.parent)
     present = {name_in(folder.name.partition("-")[0]) for folder in site.glob("*.dist-info")}

@@ -356,7 +356,7 @@ class ProjectInstallation:
 
     def _uv_install(self, arguments: Sequence[str], cwd: Path) -> None:
         folder = self._dependencies.uv_folder
-        if folder and project_indexes.uv_places(self._dependencies, folder):
+        if folder and project_indexes.uv_index_settings(self._dependencies, folder):
             self._install_by_settings(arguments)
             return
         index = self._variables.expanded(self._dependencies.index)
@@ -373,7 +373,7 @@ class ProjectInstallation:
         host = self._tools.settings
         folder = dependencies.uv_folder
         variables = host.connection()
-        places = project_indexes.uv_places(dependencies, folder)
+        places = project_indexes.uv_index_settings(dependencies, folder)
         if dependencies.index:
             variables["UV_DEFAULT_INDEX"] = self._variables.expanded(dependencies.index)
         elif host.mirror and not (default_index(places) or host.has_uv_project_index):
@@ -413,7 +413,7 @@ class ProjectInstallation:
                 name_in(line) if name_in(line) in packages else self._located(line)
                 for line in package.requires
             ]
-            wheel = local_packages.placeholder(
+            wheel = local_packages.empty_wheel(
                 self._work, name, replace(package, requires=requires)
             )
             options.append(str(wheel))

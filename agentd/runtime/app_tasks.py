@@ -54,7 +54,7 @@ class ModuleApplication(Application):
 
     def task(self, name: str) -> Task:
         """Return the function with a name, or with the address `module:function`."""
-        module, owner, function_name = self._place(name)
+        module, owner, function_name = self._find_function(name)
         function = (
             self._override(name) if name in self._overrides else getattr(owner, function_name, None)
         )
@@ -75,12 +75,12 @@ class ModuleApplication(Application):
 
     def faulty_task(self, name: str) -> Task:
         """Return the function as the module has it."""
-        _, owner, function_name = self._place(name)
+        _, owner, function_name = self._find_function(name)
         return Task(getattr(owner, function_name, None) or (lambda: None))
 
     def module_of(self, task_name: str) -> str:
         """Return the module in the address of a task, or else that of the processor."""
-        return self._place(task_name)[0].__name__ if ":" in task_name else self.name
+        return self._find_function(task_name)[0].__name__ if ":" in task_name else self.name
 
     def start(self, tasks: Sequence[Task]) -> None:
         """Run the `on_start` hooks of the apps of these tasks."""
@@ -122,14 +122,14 @@ class ModuleApplication(Application):
             raise Fault("task", _describe_missing(self._class, self._module, f"module {self.name}"))
         return maker()
 
-    def _place(self, name: str) -> tuple[types.ModuleType, Any, str]:
+    def _find_function(self, name: str) -> tuple[types.ModuleType, Any, str]:
         """Return the module of `function` or `module:function`, its owner object, and its name."""
         module_name, _, function_name = name.rpartition(":")
         module = importlib.import_module(module_name) if module_name else self._module
         return module, module if module_name else self.owner, function_name
 
     def _override(self, name: str) -> Any:
-        module, owner, function_name = self._place(name)
+        module, owner, function_name = self._find_function(name)
         before = vars(module).get(function_name)
         try:
             self._execute(self._overrides[name], f"<override of {name}>", module)

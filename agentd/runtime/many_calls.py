@@ -219,12 +219,14 @@ class ManyCalls:
         with self._lock:
             call.error = timeout_error() if head["is_timeout"] else CallCancelled()
             if task := call.task:
-                self._report_place(call, format_frames(suspended_frames(task)), is_thread=False)
+                self._report_interruption(
+                    call, format_frames(suspended_frames(task)), is_thread=False
+                )
                 self._uncancelled.add(call)
                 self._loop.call_soon_threadsafe(self._cancel, call, task)
             elif call.thread:
                 place = stack_of(frame_of(call.thread))
-                self._report_place(call, place, is_thread=True)
+                self._report_interruption(call, place, is_thread=True)
                 raise_in(call.thread, type(call.error))
                 self._wire.grant(head)  # a stream that waits gets the exception when it wakes up
 
@@ -268,10 +270,10 @@ class ManyCalls:
         if call and call.error and call in self._uncancelled and blocking_frame(frame):
             if asyncio.current_task(self._loop) is call.task:
                 self._uncancelled.discard(call)
-            self._report_place(call, stack_of(frame), is_thread=False)
+            self._report_interruption(call, stack_of(frame), is_thread=False)
             raise call.error
 
-    def _report_place(self, call: RunningCall, traceback: str, *, is_thread: bool) -> None:
+    def _report_interruption(self, call: RunningCall, traceback: str, *, is_thread: bool) -> None:
         head = {"id": call.head["id"], "traceback": traceback, "is_thread": is_thread}
         self._wire.send(INTERRUPTED, encode(head))
 

@@ -12,7 +12,13 @@ from functools import partial
 from typing import Any
 
 from flowctl.authoring.decorators import PLUGS, Edge
-from flowctl.authoring.values import DecoratedFunction, Member, Values, import_place, network_values
+from flowctl.authoring.values import (
+    DecoratedFunction,
+    Member,
+    Values,
+    import_location,
+    network_values,
+)
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.nodes import SOURCELESS
 from flowctl.portable.converters.record_types import check_names
@@ -32,7 +38,7 @@ def recipe_of_app(app: App, project: str) -> Values:
     """
     if not (app.tasks or app.processors):
         remedy = 'name the modules that declare them: App(..., include=["shop.billing"])'
-        raise InvalidInput(f"{place_of_app(app)} has no tasks", remedy=remedy)
+        raise InvalidInput(f"{import_name_of_app(app)} has no tasks", remedy=remedy)
     _check_hooks(app)
     _check_approvals(app)
     names = dict.fromkeys([*(task.processor for task in app.tasks.values()), *app.processors])
@@ -50,10 +56,10 @@ def home_of(app: App) -> tuple[str, str]:
     Raises:
         InvalidInput: it is not in a file.
     """
-    return import_place(app.module, repr(app))
+    return import_location(app.module, repr(app))
 
 
-def place_of_app(app: App) -> str:
+def import_name_of_app(app: App) -> str:
     """Return `module:name` of an app, as commands take it."""
     module = sys.modules.get(app.module)
     name = home_of(app)[1] if getattr(module, "__file__", None) else app.module
@@ -127,7 +133,9 @@ def _function_name(app: App, task: Task[..., Any]) -> str:
     """Return the name by which executors find a task: `function`, or `module:function`."""
     for module in (task.__module__, app.module, *app.include):
         if name := _name_in_module(module, task):
-            return name if module == app.module else f"{import_place(module, repr(task))[1]}:{name}"
+            return (
+                name if module == app.module else f"{import_location(module, repr(task))[1]}:{name}"
+            )
     raise InvalidInput(
         f"the task {task.__qualname__} is not at the top level of {task.__module__}",
         remedy="move it there, and put @app.task above its other decorators",

@@ -115,13 +115,13 @@ def snake(name: str) -> str:
     return re.sub(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", "_", name).lower()
 
 
-def place_of(cls: type) -> tuple[str, str]:
+def import_location_of_class(cls: type) -> tuple[str, str]:
     """Return the folder from which a class can be imported, and its `module:Class`.
 
     Raises:
         InvalidInput: other processes cannot import it.
     """
-    folder, module = import_place(cls.__module__, _class_name(cls))
+    folder, module = import_location(cls.__module__, _class_name(cls))
     if "." in cls.__qualname__:
         raise InvalidInput(
             f"{_class_name(cls)} is not at the top level of its module", remedy="move it there"
@@ -129,7 +129,7 @@ def place_of(cls: type) -> tuple[str, str]:
     return folder, f"{module}:{cls.__name__}"
 
 
-def import_place(loaded: str, title: str) -> tuple[str, str]:
+def import_location(loaded: str, title: str) -> tuple[str, str]:
     """Return the import folder and import name of the loaded module that contains `title`.
 
     Raises:
@@ -242,13 +242,13 @@ def _first_line(cls: type) -> str:
 
 def _source_values(cls: type, declaration: Mapping[str, Any] | None) -> Values:
     if declaration is None:
-        folder, module = place_of(cls)
+        folder, module = import_location_of_class(cls)
         return {"path": folder, "module": module}
     if "module" in declaration or "command" in declaration:
         return dict(declaration)
     if "code" in declaration:
         return {"module": f"{snake(cls.__name__)}:{cls.__name__}", **declaration}
-    return {**declaration, "module": place_of(cls)[1]}
+    return {**declaration, "module": import_location_of_class(cls)[1]}
 
 
 def _declared_edges(members: list[Member]) -> Iterator[tuple[str, Edge]]:

@@ -491,8 +491,8 @@ def _with_application(recipe: local.Recipes, celery: str, django: str) -> local.
     """Return a recipe, or the application with the list of files that refine it."""
     if celery or django:
         if isinstance(recipe, list | tuple):
-            return [python_flows.place_of("", celery=celery, django=django), *recipe]
-        return [python_flows.place_of(str(recipe), celery=celery, django=django)]
+            return [python_flows.source_argument("", celery=celery, django=django), *recipe]
+        return [python_flows.source_argument(str(recipe), celery=celery, django=django)]
     if not recipe:
         raise InvalidInput("no recipe given", remedy="give a recipe, `celery` or `django`")
     return recipe

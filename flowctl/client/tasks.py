@@ -177,10 +177,10 @@ def _find(
     try:
         return session.socket(task.socket, is_awaited=is_awaited)
     except NotFound as error:
-        from flowctl.authoring.apps import place_of_app
+        from flowctl.authoring.apps import import_name_of_app
 
         environment = session.settings.environment_name
-        remedy = f"run `{apply_command(environment)} {place_of_app(task.app)}`"
+        remedy = f"run `{apply_command(environment)} {import_name_of_app(task.app)}`"
         place = environment and f" in environment {environment}"
         address = address_of(task.app.name, task.socket)
         message = f"the task {address} is not applied{place}; {remedy}"

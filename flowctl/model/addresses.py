@@ -163,10 +163,10 @@ def split_name(text: str) -> tuple[str, str]:
     return network, name
 
 
-def place_of(network: str, socket: SocketReference) -> tuple[str, SocketName]:
+def resolve_reference(network: str, socket: SocketReference) -> tuple[str, SocketName]:
     """Return the network and the name of a socket to which `network` refers.
 
-    >>> place_of("shop", "billing/price.total"), place_of("shop", "price.total")
+    >>> resolve_reference("shop", "billing/price.total"), resolve_reference("shop", "price.total")
     (('billing', 'price.total'), ('shop', 'price.total'))
     """
     other, name = split_name(socket)

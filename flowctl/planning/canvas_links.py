@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 
-from flowctl.model.addresses import SocketReference, place_of
+from flowctl.model.addresses import SocketReference, resolve_reference
 from flowctl.model.calls.call_events import Link
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import (
@@ -125,7 +125,7 @@ def _links(
     """Return the links to those of some steps that are in the network of the call."""
     links = []
     for reference, calls in steps.items():
-        network, socket = place_of(canvas.network, reference)
+        network, socket = resolve_reference(canvas.network, reference)
         if network == call.network:
             links.append(Link(socket, calls, is_catch))
     return links

@@ -17,7 +17,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.joining import needs
 from flowctl.model.calls.replay_plans import JoinValue
 from flowctl.model.networks.flow import JoinMode, Plug, Socket
-from flowctl.model.networks.naming import leaves_network, target_place
+from flowctl.model.networks.naming import leaves_network, resolve_target
 
 
 class Lack(Enum):
@@ -82,7 +82,7 @@ def join_sockets(
     """Return the sockets that combine values, by network and name."""
     inbound: dict[tuple[str, str], list[Plug]] = defaultdict(list)
     for plug in plugs:
-        inbound[target_place(plug.network, plug.spec)].append(plug)
+        inbound[resolve_target(plug.network, plug.spec)].append(plug)
     every = (JoinSocket(socket, inbound[socket.network, socket.name]) for socket in sockets)
     return {
         (socket.network, socket.name): JoinSocket(socket, socket_plugs)

@@ -253,7 +253,7 @@ class Control:
             if self.token is not None and not self.token.may(right, network):
                 raise Denied(
                     f"token {self.token.name} ({self.token.role}) has no right to "
-                    f"{right} {_place(network)}",
+                    f"{right} {_in_network(network)}",
                     remedy="use a token with another role or other networks",
                 )
         self._check_own_account(right, networks)
@@ -299,7 +299,7 @@ def _check_account(account: Account, right: Right, network: str) -> None:
         )
     if not account.may(right, network):
         raise Denied(
-            f'{name} lacks the right "{right}" {_place(network)}: '
+            f'{name} lacks the right "{right}" {_in_network(network)}: '
             f"it is limited to {', '.join(account.networks)}",
             remedy=(
                 "name one of these with --network, or use an account that is not limited to them"
@@ -307,7 +307,7 @@ def _check_account(account: Account, right: Right, network: str) -> None:
         )
 
 
-def _place(network: str) -> str:
+def _in_network(network: str) -> str:
     return f"in network {network}" if network else "in all networks"
 
 

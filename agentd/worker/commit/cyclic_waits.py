@@ -12,7 +12,7 @@ from functools import cache
 
 from flowctl.model.addresses import QueueName, SocketName, processor_of, queue_of, split_queue
 from flowctl.model.cluster.fleet import QueueWait
-from flowctl.model.networks.naming import target_place
+from flowctl.model.networks.naming import resolve_target
 from flowctl.services.control import Control
 
 CHECK_INTERVAL = 2.0
@@ -55,7 +55,7 @@ class _WaitGraph:
         network, socket = split_queue(queue)
         for plug in self._plugs(network):
             if plug.queue == queue:
-                yield queue_of(*target_place(network, plug.spec))
+                yield queue_of(*resolve_target(network, plug.spec))
         if network == self._network:
             yield from (wait.queue for wait in self._own if socket in wait.sockets)
         workers = self._workers(network, processor_of(socket))

@@ -3,7 +3,7 @@
 Executors have no credentials, and reach only their network in this way.
 
 `_HANDLERS` lists the kinds, and applications add their own. `write`, `read` and `members` serve
-result backends, whose rows are *entries*. `send` commits tasks before the outcome of their sender.
+the entries of result backends. `send` commits tasks before the outcome of their sender.
 `AT_ONCE` does so for sends from Django's `on_commit`, and from background tasks between calls.
 """
 

@@ -35,8 +35,8 @@ def matches(source: str, pattern: str) -> bool:
     """Return whether a pattern allows an address or a folder."""
     if pattern == "*":
         return True
-    place = place_of(source, is_pattern=False)
-    allowed = place_of(f"{pattern}*" if pattern.endswith("/") else pattern)
+    place = normalized_address(source, is_pattern=False)
+    allowed = normalized_address(f"{pattern}*" if pattern.endswith("/") else pattern)
     return (
         place is not None
         and allowed is not None
@@ -47,7 +47,7 @@ def matches(source: str, pattern: str) -> bool:
     )
 
 
-def place_of(address: str, *, is_pattern: bool = True) -> SourceAddress | None:
+def normalized_address(address: str, *, is_pattern: bool = True) -> SourceAddress | None:
     """Return an address or a pattern of addresses as it is compared; None if it is unclear."""
     if address.startswith("/"):
         return SourceAddress("file", "", "", _folder(address))

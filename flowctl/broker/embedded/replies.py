@@ -46,7 +46,7 @@ class ReplyListener:
         self.on_replies: Callable[[Sequence[Message]], None] = _ignore
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
-        self._socket.bind(_place(self._id))
+        self._socket.bind(_socket_address(self._id))
         self._closing = False
         self._thread = threading.Thread(target=self._run, name=f"{name}-answers", daemon=True)
         self._thread.start()
@@ -101,7 +101,7 @@ class ReplySender:
         for address, messages in by_address.items():
             for letters in _portions(messages):
                 with suppress(OSError, ValueError):
-                    place = _place(address.removeprefix(SCHEME))
+                    place = _socket_address(address.removeprefix(SCHEME))
                     self._socket.sendto(msgspec.msgpack.encode(letters), place)
 
     def close(self) -> None:
@@ -125,7 +125,7 @@ def _portions(messages: Sequence[Message]) -> Iterator[_Letters]:
         yield letters
 
 
-def _place(name: str) -> bytes:
+def _socket_address(name: str) -> bytes:
     """Return the address of a listener's socket, in the abstract namespace."""
     return b"\0flowctl-answers-" + name.encode()
 

@@ -80,14 +80,14 @@ class RabbitBroker:
         self._ordered = OrderedQueues(self._read_depths, is_ordered)
         self._connect_timeout = connect_timeout
         name = name or f"flowctl-{new_id()[-8:]}"
-        self._place = redact(url)
+        self._redacted_url = redact(url)
         parameters = [
             [parameters_of(node, f"{name} {use}") for node in nodes_of(url)]
             for use in ("publish", "consume", "admin")
         ]
         self._loop = Loop(name)
         publish, consume, administer = (
-            partial(RabbitConnection, self._loop, nodes, self._place, passwords)
+            partial(RabbitConnection, self._loop, nodes, self._redacted_url, passwords)
             for nodes in parameters
         )
         self._publish_link = publish()
@@ -341,7 +341,7 @@ class RabbitBroker:
         properties = self._run(_server())
         version, cluster = (word(properties, key) for key in ("version", "cluster_name"))
         product = word(properties, "product") or "AMQP broker"
-        return f"{product} {version}, cluster {cluster}, at {self._place}"
+        return f"{product} {version}, cluster {cluster}, at {self._redacted_url}"
 
     def close(self) -> None:
         """Return unacknowledged deliveries and end all threads; confirmed messages are durable."""
@@ -364,7 +364,7 @@ class RabbitBroker:
         def check(tries: int) -> None:
             if tries == 0 or self._publisher.idle or self._publish_link.connection is None:
                 self._publisher.stop(
-                    BrokerUnavailable(f"{self._place}: this connection was closed")
+                    BrokerUnavailable(f"{self._redacted_url}: this connection was closed")
                 )
                 done.set()
             else:
@@ -399,7 +399,7 @@ class RabbitBroker:
 
     def _check_open(self) -> None:
         if self._closed.is_set():
-            raise BrokerUnavailable(f"the connection to {self._place} was closed")
+            raise BrokerUnavailable(f"the connection to {self._redacted_url} was closed")
 
 
 def _server() -> Script[dict[str, Any]]:

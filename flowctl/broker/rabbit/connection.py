@@ -62,7 +62,7 @@ class RabbitConnection:
         self,
         loop: Loop,
         nodes: Sequence[pika.URLParameters],
-        place: str,
+        redacted_url: str,
         passwords: Candidates = tuple,
     ) -> None:
         self.connection: Any = None
@@ -74,7 +74,7 @@ class RabbitConnection:
         self.on_blocked: list[Callable[[], None]] = []
         self._loop = loop
         self._nodes = list(nodes)
-        self._place = place
+        self._redacted_url = redacted_url
         self._passwords = passwords
         self._passwords_left: list[str] = []
         """Passwords to try at once if the broker refuses this round of attempts."""
@@ -116,7 +116,7 @@ class RabbitConnection:
 
     def error(self) -> BrokerUnavailable:
         """Return why there is no connection, as an error for callers."""
-        return self._loss.error(self._place)
+        return self._loss.error(self._redacted_url)
 
     def open(self) -> None:
         """Start connecting, and reconnect until `close`."""
@@ -234,7 +234,7 @@ class RabbitConnection:
         connection.add_on_connection_blocked_callback(self._on_blocked)
         connection.add_on_connection_unblocked_callback(self._on_unblocked)
         if self._failures:
-            _log.info("reconnected to %s", self._place)
+            _log.info("reconnected to %s", self._redacted_url)
         self._decided.set()
         for listener in self.on_up:
             listener(connection)
@@ -283,7 +283,7 @@ class RabbitConnection:
         if self._loss.denied:
             pause = DENIED_RETRY_DELAY
         level = logging.DEBUG if self._failures else logging.WARNING
-        _log.log(level, "%s: %s; retry in %.1f s", self._place, self._loss.reason, pause)
+        _log.log(level, "%s: %s; retry in %.1f s", self._redacted_url, self._loss.reason, pause)
         self._failures += 1
         self._timer = self._loop.later(pause, self._connect)
 
@@ -302,12 +302,12 @@ class RabbitConnection:
 
     def _on_blocked(self, _connection: Any, frame: Any) -> None:
         self.blocked = str(frame.method.reason) or "an alarm"
-        _log.warning("%s accepts no messages: %s", self._place, self.blocked)
+        _log.warning("%s accepts no messages: %s", self._redacted_url, self.blocked)
         self._notify_blocked()
 
     def _on_unblocked(self, _connection: Any, _frame: Any) -> None:
         self.blocked = ""
-        _log.info("%s accepts messages again", self._place)
+        _log.info("%s accepts messages again", self._redacted_url)
         self._notify_blocked()
 
     def _notify_blocked(self) -> None:

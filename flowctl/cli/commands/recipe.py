@@ -531,7 +531,7 @@ def _read_recipes(
     from flowctl.services.networks import python_flows
 
     ssh_calls.require_named(argument, *files or (), *celery or (), django, *assignments or ())
-    main_location = python_flows.place_of(argument, celery=celery or (), django=django)
+    main_location = python_flows.source_argument(argument, celery=celery or (), django=django)
     locations = [*filter(None, [main_location]), *(files or ())]
     if not (locations and all(locations)):  # an empty name comes from an unset variable of a script
         raise InvalidInput(

@@ -220,12 +220,12 @@ def dev(
     from flowctl.cli.commands.logs import print_lines
     from flowctl.services.local import dev as service
     from flowctl.services.local import projects
-    from flowctl.services.networks.python_flows import place_of
+    from flowctl.services.networks.python_flows import source_argument
 
     session = session_of(ctx)
     has_cockpit = not log and _can_show_cockpit(session, theme)
     statuses = SimpleQueue[service.Status]()
-    recipe = place_of(recipe, celery=celery or (), django=django)
+    recipe = source_argument(recipe, celery=celery or (), django=django)
     place, folder = (recipe, Path.cwd()) if recipe else projects.find(Path.cwd())
     refined = service.Refinement(tuple(map(os.path.abspath, file or ())), given_variables(variable))
     is_open = False

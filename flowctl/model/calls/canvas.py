@@ -18,8 +18,8 @@ from flowctl.model.addresses import (
     QueueName,
     SocketName,
     SocketReference,
-    place_of,
     queue_of,
+    resolve_reference,
 )
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import (
@@ -267,7 +267,7 @@ class Canvas(RunAttributes, frozen=True, kw_only=True):
 
     def queue_of(self, step: Step) -> QueueName:
         """Return the queue that receives the message of a step."""
-        return queue_of(*place_of(self.network, step.socket))
+        return queue_of(*resolve_reference(self.network, step.socket))
 
     def report(self, call_id: CallId, value: Value, sent_at: datetime | None = None) -> Message:
         """Return the message that brings the outcome of the canvas to its `exit`."""

@@ -19,7 +19,7 @@ def location_of(traceback: str) -> str:
     If the user's code is an installed package, the innermost line of any package stands for it. The
     text is empty for a traceback without frames.
 
-    >>> place_of('  File "/srv/shop.py", line 7, in load\n'
+    >>> location_of('  File "/srv/shop.py", line 7, in load\n'
     ...          '  File "/usr/lib/python3.11/json/decoder.py", line 355, in raw_decode\n')
     'shop.py:7 in load, inside decoder.py:355 in raw_decode'
     """

@@ -19,7 +19,7 @@ from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.calls.values import HIDDEN, MAX_LISTED_INPUT, MAX_SENT, Value
 from flowctl.model.ids import child_call_id
 from flowctl.model.networks.flow import Plug, Track
-from flowctl.model.networks.naming import leaves_network, target_place
+from flowctl.model.networks.naming import leaves_network, resolve_target
 from flowctl.model.states import CallStatus
 
 SKIPPED = Failure(
@@ -66,7 +66,9 @@ def delayed_targets(network: str, plugs: Iterable[Plug], track: Track) -> dict[s
     """
     if track != Track.ALL:
         return {}
-    ends = {plug.queue: target_place(plug.network, plug.spec) for plug in plugs if plug.spec.delay}
+    ends = {
+        plug.queue: resolve_target(plug.network, plug.spec) for plug in plugs if plug.spec.delay
+    }
     return {queue: name for queue, (own, name) in ends.items() if own == network}
 
 

@@ -68,10 +68,10 @@ class Member(Struct, frozen=True, kw_only=True):
         )
 
 
-def place_of(hostname: str, port: int, default_port: int) -> str:
+def member_host(hostname: str, port: int, default_port: int) -> str:
     """Return the `host` of a member.
 
-    >>> place_of("db1", 5432, 5432), place_of("::1", 5433, 5432)
+    >>> member_host("db1", 5432, 5432), member_host("::1", 5433, 5432)
     ('db1', '[::1]:5433')
     """
     if port == default_port:

@@ -16,8 +16,8 @@ from flowctl.model.addresses import (
     address_of,
     has_network,
     named_queue,
-    place_of,
     queue_at,
+    resolve_reference,
     short_name_of,
 )
 from flowctl.model.networks.flow import Plug, PlugKind, PlugSpec
@@ -63,15 +63,15 @@ def links_networks(plug: PlugSpec) -> bool:
     return has_network(plug.source) or has_network(plug.target)
 
 
-def target_place(network: str, plug: PlugSpec) -> tuple[str, SocketName]:
+def resolve_target(network: str, plug: PlugSpec) -> tuple[str, SocketName]:
     """Return the network and the name of the target of a plug.
 
-    >>> target_place("shop", PlugSpec(source="parse.rows", target="billing/price.total"))
+    >>> resolve_target("shop", PlugSpec(source="parse.rows", target="billing/price.total"))
     ('billing', 'price.total')
-    >>> target_place("shop", PlugSpec(source="parse.rows", target="price.total"))
+    >>> resolve_target("shop", PlugSpec(source="parse.rows", target="price.total"))
     ('shop', 'price.total')
     """
-    return place_of(network, plug.target)
+    return resolve_reference(network, plug.target)
 
 
 def named_target(plug: PlugSpec) -> SocketReference:

@@ -32,7 +32,7 @@ def add(dependencies: Dependencies) -> None:
         dependencies.extra_indexes += [source["url"] for source in primary if "url" in source]
         return
     folders = (dependencies.top, ".")
-    with_places = [folder for folder in folders if uv_places(dependencies, folder)]
+    with_places = [folder for folder in folders if uv_index_settings(dependencies, folder)]
     with_choices = [folder for folder in folders if _uv_choices(dependencies, folder)]
     if not (with_places or with_choices):
         return
@@ -41,7 +41,7 @@ def add(dependencies: Dependencies) -> None:
         with_places or dependencies.tool is not Tool.UV
     ):  # those of a project of uv are recorded anyway
         dependencies.settings["uv pip"] = uv_settings(dependencies, folder)
-        named = [uv_places(dependencies, folder), _uv_choices(dependencies, folder)]
+        named = [uv_index_settings(dependencies, folder), _uv_choices(dependencies, folder)]
         dependencies.addresses += sorted(
             set(unlocked.addresses(named)) - set(dependencies.addresses)
         )
@@ -59,7 +59,7 @@ def _uv_choices(dependencies: Dependencies, folder: str) -> Table:
     return {key: value for key, value in merged.items() if value and _CHOICES.fullmatch(key)}
 
 
-def uv_places(dependencies: Dependencies, folder: str) -> Table:
+def uv_index_settings(dependencies: Dependencies, folder: str) -> Table:
     """Return the settings by which `uv pip` finds packages in a folder.
 
     An explicit index counts only if it is the default one, which turns PyPI off.

@@ -141,13 +141,13 @@ class RequirementFiles:
             self._found.requirements.append(bare)
             return text
         is_needed = self._found.applies(local.after.partition(";")[2])
-        if not (is_needed and (path := self._place(local.path))):
+        if not (is_needed and (path := self._local_package_path(local.path))):
             return ""
         extras = re.search(r"\[(.*?)\]", local.before + local.after)
         line = self._local(path, normal(re.findall(r"[\w.-]+", extras[1])) if extras else ())
         return line + text[len(bare) :] if line.startswith("./") else line
 
-    def _place(self, path: str) -> str | None:
+    def _local_package_path(self, path: str) -> str | None:
         """Return where a local package is; its path starts in the folder in which pip is run."""
         dependencies = self._found
         for folder in (posixpath.dirname(dependencies.file), dependencies.home):

@@ -65,7 +65,7 @@ class Comments:
         The comment of a key that the recipe omits moves to the object that it belongs to.
         """
         lines = recipe.splitlines()
-        positions = {**dict(places_in(compose(recipe, Notes()))), END: len(lines) + 1}
+        positions = {**dict(paths_and_lines(compose(recipe, Notes()))), END: len(lines) + 1}
         starts = set(positions.values())
         above = _by_line(self._above, positions)
         beside = _by_line(self._beside, positions)
@@ -91,17 +91,17 @@ def _line(text: str) -> str:
     return printable(re.sub(r"\s*[\n\r]\s*", " ", text))
 
 
-def places_in(node: Node, path: str = "") -> Iterator[tuple[str, int]]:
+def paths_and_lines(node: Node, path: str = "") -> Iterator[tuple[str, int]]:
     """Yield the path and the line of each key and item."""
     if isinstance(node, MappingNode):
         for entry in node.entries:
             inner = f"{path}.{entry.key}" if path else entry.key
             yield inner, entry.position.line
-            yield from places_in(entry.value, inner)
+            yield from paths_and_lines(entry.value, inner)
     elif isinstance(node, Listing):
         for index, item in enumerate(node.items):
             yield f"{path}[{index}]", item.position.line
-            yield from places_in(item, f"{path}[{index}]")
+            yield from paths_and_lines(item, f"{path}[{index}]")
 
 
 def _by_line(comments: dict[str, list[str]], positions: dict[str, int]) -> dict[int, list[str]]:

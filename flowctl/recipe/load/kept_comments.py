@@ -12,7 +12,7 @@ from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.naming import plug_name
 from flowctl.recipe.load import canvases
 from flowctl.recipe.load.build import plug_within
-from flowctl.recipe.load.comments import END, places_in
+from flowctl.recipe.load.comments import END, paths_and_lines
 from flowctl.recipe.load.dump import dump
 from flowctl.recipe.load.parse import compose, spans
 from flowctl.recipe.load.read import read
@@ -45,7 +45,7 @@ def _comments(spec: NetworkSpec, text: str) -> tuple[Comment, ...]:
         return ()
     node = compose(text.removeprefix("\ufeff"), Notes(), source="")
     paths: dict[int, str] = {}
-    for path, line in places_in(node):
+    for path, line in paths_and_lines(node):
         paths.setdefault(line, path)
     names = _names_of_plugs(spec, node)
     last = max(paths, default=0)

@@ -19,7 +19,7 @@ from flowctl.model.addresses import (
 from flowctl.model.calls.canvas import COMPLETE, START
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.model.networks.limits import QueueLimits
-from flowctl.model.networks.naming import leaves_network, links_networks, plug_name, target_place
+from flowctl.model.networks.naming import leaves_network, links_networks, plug_name, resolve_target
 from flowctl.recipe.load.schedules import check_timezone
 from flowctl.recipe.syntax.diagnostics import Notes
 
@@ -107,7 +107,7 @@ def _check_link(path: str, plug: PlugSpec, notes: Notes) -> None:
         message = "values of another network cannot be gathered"
         notes.add(f"{path}.gather", message, "gather them in their network")
     if leaves_network(plug) and plug.queue != QueueLimits():
-        network, _ = target_place("", plug)
+        network, _ = resolve_target("", plug)
         message = f"the messages go to the queue of {plug.target}"
         notes.add(f"{path}.queue", message, f"write its limits in the recipe of {network}")
 

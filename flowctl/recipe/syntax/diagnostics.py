@@ -24,17 +24,17 @@ class Notes:
 
     def __init__(self) -> None:
         self.problems: list[Problem] = []
-        self._places: dict[str, Position] = {}
+        self._positions: dict[str, Position] = {}
         self._left_out = 0
 
     def mark(self, path: str, position: Position) -> None:
         """Record the position of a path."""
-        self._places[path] = position
+        self._positions[path] = position
 
     @property
     def positions(self) -> Mapping[str, Position]:
         """The positions of all paths."""
-        return self._places
+        return self._positions
 
     def add(
         self, path: str, message: str, remedy: str = "", *, position: Position | None = None
@@ -75,6 +75,6 @@ class Notes:
         return (*ordered, *rest)
 
     def _position(self, path: str) -> Position | None:
-        while path and path not in self._places:
+        while path and path not in self._positions:
             path = path[: max(path.rfind("."), path.rfind("["), 0)]
-        return self._places.get(path)
+        return self._positions.get(path)

@@ -151,13 +151,13 @@ def meaning_of(record: RecordKind, name: str) -> str:
     word = re.sub(r"(?<=[a-z])(?=[A-Z])|-", "_", name).lower()
     if known := _MEANT.get(record.title, {}).get(word):
         return f'did you mean "{known}"?'
-    if places := _places().get(name):
+    if places := _record_of_each_key().get(name):
         return f'"{name}" belongs in {places}'
     return ""
 
 
 @cache
-def _places() -> dict[str, str]:
+def _record_of_each_key() -> dict[str, str]:
     """Return the place of each key that occurs in only one kind of record, or also inside it."""
     paths_by_key: dict[str, dict[str, str]] = {}
     for title, name, path in _keys(RECIPE, ""):

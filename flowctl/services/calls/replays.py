@@ -16,24 +16,22 @@ from flowctl.errors import (
     Refused,
 )
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.canvas import Canvas
-from flowctl.model.calls.messages import (
-    Payload,
-)
+from flowctl.model.calls.canvas import Canvas, Composed
+from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.calls.runs import replayed_text
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right
-from flowctl.model.ids import RunId
+from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import (
+    canvases,
     earlier_replays,
     repeat_events,
     repeating,
     replaced_inputs,
     reported_failures,
     schedules,
-    sent_compositions,
 )
 from flowctl.services.calls.repeating import Repeat
 from flowctl.services.calls.reported_failures import Advice
@@ -136,7 +134,7 @@ def replay_advice(control: Control, call: Call, replay_id: str, effect: str) -> 
 
 
 def _replay_composition(control: Control, old: Call, canvas: Canvas, value: Value) -> Repeat:
-    call_id = sent_compositions.send_again(control, old, canvas, value)
+    call_id = _send_composition_again(control, old, canvas, value)
     repeat_events.record_replays(control, [(old, call_id)])
     return Repeat(old=old, id=call_id, run_id=RunId(call_id))
 
@@ -152,3 +150,21 @@ def _not_in_recipe(call: Call) -> Refused:
         "its definition is deleted when it ends",
         remedy="send it again, or replay or retry a step of it: flowctl trace " + call.id,
     )
+
+
+def _send_composition_again(control: Control, old: Call, canvas: Canvas, value: Value) -> CallId:
+    """Send the canvas of a call as a new run, with the tags of the old one; return its call."""
+    prepared = canvases.prepare(
+        control,
+        canvas.program,
+        [Payload(value.body, value.content_type)],
+        SendOptions(priority=canvas.priority),
+        network=canvas.network,
+        composed=Composed(canvas.program, canvas.values),
+    )
+    [launch] = prepared.launches
+    launch.call = structs.replace(launch.call, replays=old.id)
+    for socket in prepared.sockets[:1]:
+        call_descent.inherit_tags(control, {launch.call.id: old}, socket)
+    canvases.start(control, prepared)
+    return launch.call.id

@@ -20,8 +20,8 @@ from flowctl.model.addresses import (
     SocketName,
     SocketReference,
     has_network,
-    place_of,
     processor_of,
+    resolve_reference,
 )
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Agent, Deployment, Worker
@@ -314,7 +314,7 @@ def _with_old_plugs(control: Control, current: Sequence[Processor]) -> list[str]
         names[processor.network].add(processor.name)
     for plug in [plug for network in names for plug in control.store.flows.plugs(network)]:
         if has_network(plug.spec.source):
-            network, socket = place_of(plug.network, plug.spec.source)
+            network, socket = resolve_reference(plug.network, plug.spec.source)
             names[network].add(processor_of(socket))
     reports = control.store.worker_reports
     return [name for network in names for name in reports.with_old_plugs(network, names[network])]

@@ -81,7 +81,7 @@ def draft(control: Control, kind: str, address: str) -> TextDraft:
         NotFound: there is no such object.
         InvalidInput: objects of this kind cannot be edited.
     """
-    network, processor = place_of(control, kind, address)
+    network, processor = network_and_processor_of(control, kind, address)
     from flowctl.recipe.load.dump import dump
 
     live = _live(control, network, processor)
@@ -92,7 +92,7 @@ def draft(control: Control, kind: str, address: str) -> TextDraft:
     return TextDraft(network, processor, live, dump(live))
 
 
-def place_of(control: Control, kind: str, address: str) -> tuple[str, str]:
+def network_and_processor_of(control: Control, kind: str, address: str) -> tuple[str, str]:
     """Return the network and the processor of an object; the processor is empty if it has none."""
     if kind == "network":
         return control.store.flows.spec(address).name, ""

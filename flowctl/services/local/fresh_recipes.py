@@ -54,7 +54,7 @@ class RecipeReader:
         refinement: Refinement | None = None,
     ) -> None:
         self._refinement = refinement or Refinement()
-        self._place = location
+        self._location = location
         self._folder = folder
         self._environ = environ
         self._process: subprocess.Popen[bytes] | None = None
@@ -62,14 +62,14 @@ class RecipeReader:
     @property
     def files(self) -> list[Path]:
         """The files that it reads, if its places are files or folders."""
-        paths = [self._folder / location for location in (self._place, *self._refinement.files)]
+        paths = [self._folder / location for location in (self._location, *self._refinement.files)]
         return [*paths, *(file for location in paths for file in location.glob("*.y*ml"))]
 
     def prepare(self) -> subprocess.Popen[bytes]:
         """Start the process for the next read, unless it waits already."""
         # Without -B, two edits of equal size within a second would look alike to the next import.
         self._process = self._process or subprocess.Popen(
-            [sys.executable, "-B", "-P", "-m", __name__, self._place],
+            [sys.executable, "-B", "-P", "-m", __name__, self._location],
             cwd=self._folder,
             env=self._environ,
             start_new_session=True,
@@ -102,11 +102,13 @@ class RecipeReader:
         finally:
             self.close()
         if not text:
-            message = f"importing {self._place} ended the process with status {process.returncode}"
+            message = (
+                f"importing {self._location} ended the process with status {process.returncode}"
+            )
             raise InvalidInput(message)
         answer = decoding.decode(text, _Answer)
         if len(answer.recipes) != 1:
-            raise InvalidInput(answer.error or f"{self._place} has several recipes: name one")
+            raise InvalidInput(answer.error or f"{self._location} has several recipes: name one")
         return answer.recipes[0]
 
     def close(self) -> None:

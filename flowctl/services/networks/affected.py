@@ -19,9 +19,9 @@ from flowctl.model.addresses import (
     address_of,
     dead_queue,
     named_queue,
-    place_of,
     processor_of,
     queue_of,
+    resolve_reference,
     socket_name,
     split_queue,
     with_processor,
@@ -118,7 +118,7 @@ def _queue_limit_warnings(control: Control, changes: Changes) -> Iterator[str]:
             network = changes.network
             socket = SocketName(change.name)
         elif isinstance(before, PlugSpec) and isinstance(after, PlugSpec):
-            network, socket = place_of(changes.network, after.target)
+            network, socket = resolve_reference(changes.network, after.target)
         else:
             continue
         if (before.queue.max_length, before.queue.ttl) != (after.queue.max_length, after.queue.ttl):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flowctl.model.addresses import place_of
+from flowctl.model.addresses import resolve_reference
 from flowctl.model.networks.flow import Plug, Socket
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, split
@@ -26,6 +26,6 @@ def list_plugs(control: Control, network: str = "") -> list[Plug]:
 def ends(control: Control, plug: Plug) -> tuple[Socket, Socket]:
     """Return the sockets at both ends of a plug."""
     flows = control.store.flows
-    ends = (place_of(plug.network, end) for end in (plug.spec.source, plug.spec.target))
+    ends = (resolve_reference(plug.network, end) for end in (plug.spec.source, plug.spec.target))
     source, target = (flows.socket(name, network) for network, name in ends)
     return source, target

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec.structs import replace
 
 from flowctl.authoring import recipe_of
-from flowctl.authoring.apps import home_of, place_of_app, recipe_of_app
+from flowctl.authoring.apps import home_of, import_name_of_app, recipe_of_app
 from flowctl.authoring.parameters import parameters_of
 from flowctl.authoring.positions import with_position
 from flowctl.authoring.type_checks import type_warnings
@@ -60,10 +60,10 @@ class _AppLayer(Layer):
     """The number of its plugs."""
 
 
-def place_of(location: str, *, celery: str | Sequence[str] = "", django: str = "") -> str:
+def source_argument(location: str, *, celery: str | Sequence[str] = "", django: str = "") -> str:
     """Return what `read` takes for a location, or for one or both applications; empty for none.
 
-    >>> place_of("", celery="proj.celery:app")
+    >>> source_argument("", celery="proj.celery:app")
     '--celery proj.celery:app'
 
     Raises:
@@ -266,7 +266,7 @@ def _declared_layer(declared: App | type) -> Layer:
     values = recipe_of_app(declared, str(project))
     for processor in values["processors"].values():
         upload_workspace(processor, project)
-    layer = recipe_reading.layer_of(values, place_of_app(declared), project)
+    layer = recipe_reading.layer_of(values, import_name_of_app(declared), project)
     return _AppLayer(**vars(layer), app=declared, plugs=len(values["plugs"]))
 
 
@@ -301,7 +301,9 @@ def _prepare_import(app: App) -> None:
     try:
         app.hooks.prepare_import(lambda coroutine: import_module("asyncio").run(coroutine))
     except (Exception, SystemExit) as error:
-        message = f"a before_import hook of {place_of_app(app)} failed: {_format_error(error)}"
+        message = (
+            f"a before_import hook of {import_name_of_app(app)} failed: {_format_error(error)}"
+        )
         raise InvalidInput(message) from error
     try:
         django.set_up()

@@ -20,7 +20,7 @@ from flowctl.broker.base import Depth, Envelope, QueuePosition
 from flowctl.errors import NotFound, PublishFailed, StateDenied
 from flowctl.model.addresses import QueueName, is_dead, is_trash, network_of, queue_of
 from flowctl.model.calls.messages import Message, Outgoing
-from flowctl.model.networks.naming import target_place
+from flowctl.model.networks.naming import resolve_target
 from flowctl.services.control import Control
 from flowctl.services.queues import storages, unrun_calls
 from flowctl.services.queues.storages import BrokerMessages, DelayedMessages, Storage
@@ -67,7 +67,7 @@ def count_left_by_removal(control: Control, queues: Iterable[QueueName]) -> dict
     staying = {
         plug.queue
         for plug in control.store.flows.plugs()
-        if queue_of(*target_place(plug.network, plug.spec)) not in removed
+        if queue_of(*resolve_target(plug.network, plug.spec)) not in removed
     }
     for name, depth in depths(control, names).items():
         # A held call has arrived at its socket, and no longer needs its plug.

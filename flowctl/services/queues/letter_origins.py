@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import cache
 
 from flowctl.model.addresses import QueueName, queue_of
-from flowctl.model.networks.naming import target_place
+from flowctl.model.networks.naming import resolve_target
 from flowctl.services.control import Control
 
 
@@ -28,7 +28,7 @@ def origin_finder(control: Control, socket_queue: QueueName) -> Callable[[QueueN
         inbound = {
             plug.queue
             for plug in control.store.flows.plugs()
-            if queue_of(*target_place(plug.network, plug.spec)) == socket_queue
+            if queue_of(*resolve_target(plug.network, plug.spec)) == socket_queue
         }
         return next((name for name in meanings if name in inbound), socket_queue)
 

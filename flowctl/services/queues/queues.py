@@ -47,7 +47,7 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Shift
 from flowctl.model.cluster.queue_requests import page_after
 from flowctl.model.networks.flow import Plug, Socket, Topology
-from flowctl.model.networks.naming import nearest, target_place, with_queue
+from flowctl.model.networks.naming import nearest, resolve_target, with_queue
 from flowctl.model.summaries import QueueRow
 from flowctl.services import change_log, object_names, task_lookup
 from flowctl.services.control import Control
@@ -78,7 +78,7 @@ def plug_spec(plug: Plug) -> QueueSpec:
 
     Expired messages go to the dead letters of the target.
     """
-    dead = dead_queue(queue_of(*target_place(plug.network, plug.spec)))
+    dead = dead_queue(queue_of(*resolve_target(plug.network, plug.spec)))
     return QueueSpec.of(plug.queue, plug.spec.queue, dead)
 
 

@@ -17,8 +17,8 @@ from flowctl.model.addresses import (
     QueueName,
     SocketReference,
     has_socket,
-    place_of,
     queue_of,
+    resolve_reference,
     socket_of,
 )
 from flowctl.model.calls.calls import Call
@@ -77,7 +77,7 @@ def _queues_of_steps(control: Control, call_id: CallId) -> tuple[set[QueueName],
 
 
 def _queue(network: str, socket: SocketReference) -> QueueName:
-    return queue_of(*place_of(network, socket))
+    return queue_of(*resolve_reference(network, socket))
 
 
 def _recorded_steps(run: Sequence[Call], root: CallId) -> list[Call]:

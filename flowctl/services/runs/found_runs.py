@@ -37,7 +37,7 @@ from flowctl.model.calls.runs import OF_OPEN_RECORD, RunStatus, SentCall
 from flowctl.model.calls.tags import FoundRun, Match, RunLocation, Selector
 from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId, RunId
-from flowctl.model.networks.naming import target_place
+from flowctl.model.networks.naming import resolve_target
 from flowctl.model.states import CallStatus
 from flowctl.services import object_names
 from flowctl.services.calls import calls, queued, run_states
@@ -188,7 +188,7 @@ def target_of(control: Control, queue: QueueName) -> tuple[str, SocketName]:
     queue = control.store.renaming.history().present(queue)
     for plug in control.store.flows.plugs():
         if plug.queue == queue:
-            return target_place(plug.network, plug.spec)
+            return resolve_target(plug.network, plug.spec)
     return split_queue(queue)
 
 

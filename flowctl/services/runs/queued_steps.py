@@ -69,7 +69,7 @@ class TaskDefinitions:
         for plug in flows.plugs():
             self._targets[plug.queue] = plug.network, SocketName(plug.spec.target)
 
-    def place_of(self, queue: QueueName) -> Place:
+    def target_of(self, queue: QueueName) -> Place:
         """Return the socket that a queue leads to."""
         return self._targets.get(queue) or split_queue(queue)
 
@@ -120,7 +120,7 @@ class QueuedSteps:
             _unrecorded(
                 call,
                 state,
-                self._definitions.place_of(call.queue),
+                self._definitions.target_of(call.queue),
                 status,
                 self._pointer(canvases[call.id], call, recorded.get(call.parent)),
             )
@@ -134,7 +134,7 @@ class QueuedSteps:
             return ""
         if call.id in program.paths:
             return pointer_of(program.canvas, program.paths[call.id]).text()
-        is_loop = self._definitions.place_of(call.queue)[1] == parent.socket
+        is_loop = self._definitions.target_of(call.queue)[1] == parent.socket
         return f"{canvas_id}:" if is_loop or not has_socket(parent.socket) else ""
 
     def inputs(self, control: Control, steps: Sequence[Call]) -> dict[str, Value]:

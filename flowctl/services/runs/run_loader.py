@@ -200,7 +200,7 @@ class RunLoader:
             totals = survey.recorded
             self._queued[parent] = survey.queued
             for sample, number in survey.queued:
-                totals[self._definitions.place_of(sample.queue)[1]] += number
+                totals[self._definitions.target_of(sample.queue)[1]] += number
             call = self._calls.get(parent)
             is_closed = call is not None and bool(call.canvas) and call.status in TERMINAL
             expires_at = control.clock.monotonic() + keeping_time(totals.total())
@@ -270,7 +270,7 @@ class RunLoader:
             uncounted = [parent for parent in senders if parent not in self._queued]
             counted = branches.count_queued(self._run_id, uncounted)
             for sample, number in chain(counted, *self._queued.values()):
-                socket = self._definitions.place_of(sample.queue)[1]
+                socket = self._definitions.target_of(sample.queue)[1]
                 tallies[sample.parent][socket, status] += number
                 self._sent.setdefault(sample.id, sample)
         return tallies

@@ -79,7 +79,7 @@ def _accepted_indexes(dependencies: Dependencies, lock: Table) -> list[str]:
     packages = lock.get("package", [])
     registries = {package["source"].get("registry", "") for package in packages}
     locked = sorted(registry for registry in registries if "://" in registry)
-    index_settings = project_indexes.uv_places(dependencies, dependencies.top)
+    index_settings = project_indexes.uv_index_settings(dependencies, dependencies.top)
     if not index_settings:
         return locked
     addresses = unlocked.addresses(

@@ -102,13 +102,13 @@ class Bucket:
 
     def chunks(self, value_id: str) -> Iterator[bytes]:
         """Yield the content of a value."""
-        response = self._read(partial(self._client.get_object, **self._place(value_id)))
+        response = self._read(partial(self._client.get_object, **self._bucket_and_key(value_id)))
         with self._as_os_error(), closing(response["Body"]) as body:
             yield from body.iter_chunks(CHUNK)
 
     def delete(self, value: StoredValue) -> None:
         """Delete an object, and the parts that an interrupted upload left."""
-        arguments = self._place(value.id)
+        arguments = self._bucket_and_key(value.id)
         with self._as_os_error():
             self._client.delete_object(**arguments)
         if value.size >= self._transfer.multipart_threshold:
@@ -127,7 +127,7 @@ class Bucket:
             keys = [item["Key"] for page in pages for item in page.get("Contents", ())]
         return [key.removeprefix(self._prefix) for key in keys]
 
-    def _place(self, name: str) -> dict[str, str]:
+    def _bucket_and_key(self, name: str) -> dict[str, str]:
         return {"Bucket": self._name, "Key": self._prefix + name}
 
     def _read(self, request: Callable[[], T]) -> T:
@@ -146,7 +146,7 @@ class Bucket:
 
     def _denies_only_missing_objects(self) -> bool:
         with suppress(OSError), self._as_os_error():  # it may be there already
-            self._client.put_object(**self._place(_PROBE), Body=b"")
+            self._client.put_object(**self._bucket_and_key(_PROBE), Body=b"")
         if self._error_of_head(_PROBE) is not None:
             return False
         return isinstance(self._error_of_head(new_value_id()), _DeniedError)
@@ -154,7 +154,7 @@ class Bucket:
     def _error_of_head(self, name: str) -> OSError | None:
         try:
             with self._as_os_error():
-                self._client.head_object(**self._place(name))
+                self._client.head_object(**self._bucket_and_key(name))
         except OSError as error:
             return error
         return None

@@ -39,7 +39,7 @@ def usage(control: Control) -> list[StoreUsage]:
     by_store = {current: StoreUsage(store=current, values=0, size=0)}
     by_store |= {row.store: row for row in control.store.values.usage()}
     return [
-        structs.replace(row, store=stores.place_of(control, url), is_current=url == current)
+        structs.replace(row, store=stores.store_label(control, url), is_current=url == current)
         for url, row in by_store.items()
     ]
 
@@ -66,7 +66,7 @@ def set_store(control: Control, url: str) -> ChosenStore:
     change_log.note(
         control, "update", f"flowctl store set {url}", (), f"values are stored in {url}"
     )
-    location = stores.place_of(control, stores.resolve(control, url))
+    location = stores.store_label(control, stores.resolve(control, url))
     return ChosenStore(location, needs_host_credentials=is_bucket and credentials is None)
 
 

@@ -62,7 +62,7 @@ class Directory:
         """Link or copy a file, and synchronize it and the folder."""
         target = self._folder / value_id
         target.unlink(missing_ok=True)
-        _place(path, target, may_link=may_link)
+        _link_or_copy(path, target, may_link=may_link)
         for written in (target, self._folder):
             descriptor = os.open(written, os.O_RDONLY)
             try:
@@ -72,7 +72,7 @@ class Directory:
 
     def get(self, value_id: str, path: Path, *, may_link: bool) -> None:
         """Link or copy the file of a value."""
-        _place(self._folder / value_id, path, may_link=may_link)
+        _link_or_copy(self._folder / value_id, path, may_link=may_link)
 
     def chunks(self, value_id: str) -> Iterator[bytes]:
         """Yield the content of a value."""
@@ -83,7 +83,7 @@ class Directory:
         (self._folder / value.id).unlink(missing_ok=True)
 
 
-def _place(source: Path, target: Path, *, may_link: bool) -> None:
+def _link_or_copy(source: Path, target: Path, *, may_link: bool) -> None:
     if may_link:
         with suppress(OSError):  # another file system, or the file of another user
             os.link(source, target)
@@ -140,7 +140,7 @@ def resolve(control: Control, url: str) -> str:
     return (HOME if control.settings.embedded else DATABASE) if url == DEFAULT else url
 
 
-def place_of(control: Control, url: str) -> str:
+def store_label(control: Control, url: str) -> str:
     """Return a store as people know it."""
     return str(control.store.values.home) if url == HOME else url
 
@@ -174,7 +174,7 @@ def store_errors(control: Control, url: str) -> Iterator[None]:
     try:
         yield
     except (OSError, StateUnavailable) as error:
-        name = f"the value store {place_of(control, url)}"
+        name = f"the value store {store_label(control, url)}"
         if isinstance(error, OSError):
             is_full = error.errno in (errno.ENOSPC, errno.EDQUOT)
         elif not (is_full := url == DATABASE and _means_full(error.message)):

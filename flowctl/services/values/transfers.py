@@ -15,7 +15,7 @@ from flowctl.base.text.formatting import size
 from flowctl.errors import FlowError, NotFound, Unavailable
 from flowctl.model.cluster.stored_values import DATABASE, StoredValue
 from flowctl.services.control import Control
-from flowctl.services.values.stores import open_value_store, place_of, store_errors
+from flowctl.services.values.stores import open_value_store, store_errors, store_label
 
 log = logging.getLogger(__name__)
 
@@ -123,7 +123,9 @@ def _reading(control: Control, value: StoredValue) -> Iterator[None]:
         try:
             yield
         except FileNotFoundError as error:
-            raise _missing(value.id, f"is missing in {place_of(control, value.store)}") from error
+            raise _missing(
+                value.id, f"is missing in {store_label(control, value.store)}"
+            ) from error
         except OSError as error:
             if error.errno not in (errno.ENOSPC, errno.EDQUOT):
                 raise
@@ -134,7 +136,7 @@ def _reading(control: Control, value: StoredValue) -> Iterator[None]:
 
 def _check_size(control: Control, value: StoredValue, length: int) -> None:
     if length != value.size:
-        location = place_of(control, value.store)
+        location = store_label(control, value.store)
         raise _missing(value.id, f"has {length:,} of its {value.size:,} bytes in {location}")
 
 

@@ -31,9 +31,9 @@ from flowctl.model.addresses import (
     has_short_name,
     has_socket,
     network_of,
-    place_of,
     processor_of,
     queue_of,
+    resolve_reference,
     socket_queue,
     split_queue,
 )
@@ -51,7 +51,7 @@ from flowctl.model.calls.runs import OpenCalls, RunStatus, SentCall
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Plug, PlugKind, ProcessorSpec, Track
 from flowctl.model.networks.name_history import NameHistory
-from flowctl.model.networks.naming import target_place
+from flowctl.model.networks.naming import resolve_target
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning.canvas_transaction import CanvasChanges
 from flowctl.state.calls.canvas_rows import (
@@ -352,8 +352,8 @@ class _Wiring:
         self.targets = {queue: queue for (queue,) in select(database, [SocketRow.queue])}
         """The socket that receives the messages of each queue."""
         for plug in flow_queries.plugs(database):
-            self.plugs[queue_of(*place_of(plug.network, plug.spec.source))].append(plug)
-            self.targets[plug.queue] = queue_of(*target_place(plug.network, plug.spec))
+            self.plugs[queue_of(*resolve_reference(plug.network, plug.spec.source))].append(plug)
+            self.targets[plug.queue] = queue_of(*resolve_target(plug.network, plug.spec))
         fields = (ProcessorRow.network, ProcessorRow.name, ProcessorRow.spec)
         self._specs = {(network, name): spec for network, name, spec in select(database, fields)}
 

@@ -19,7 +19,7 @@ from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.rollouts import CanarySide, Rollout, with_code_of
 from flowctl.model.networks.flow import Plug, Processor, Socket, SourceKind
 from flowctl.model.networks.name_history import SocketNames
-from flowctl.model.networks.naming import leaves_network, target_place
+from flowctl.model.networks.naming import leaves_network, resolve_target
 from flowctl.model.networks.secret import Secret
 from flowctl.model.networks.waiting_cycles import waiting_cycle
 from flowctl.model.states import Desired
@@ -82,7 +82,7 @@ def _of_network(
         hosted = {socket.name for socket in sockets if socket.processor == deployment.processor}
         outbound = tuple(plug for plug in (*plugs, *others) if plug.spec.source in hosted)
         inbound = tuple(plug for plug in plugs if plug.spec.target in hosted)
-        ends = {target_place(network, plug.spec) for plug in outbound}
+        ends = {resolve_target(network, plug.spec) for plug in outbound}
         consumed = {queues[name] for name in hosted} | {plug.queue for plug in inbound}
         assigned.append(
             Assignment(

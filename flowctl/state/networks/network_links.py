@@ -20,8 +20,8 @@ from flowctl.model.addresses import (
     address_prefix,
     has_network,
     network_in,
-    place_of,
     processor_of,
+    resolve_reference,
     socket_name,
     socket_prefix,
     split_address,
@@ -93,7 +93,7 @@ def _check_changed_ends(database: Database, changes: Changes) -> None:
     if not changed:
         return
     for plug in links(database):
-        network, socket = place_of(plug.network, _outer_end(plug.spec))
+        network, socket = resolve_reference(plug.network, _outer_end(plug.spec))
         if network == changes.network and changed & {socket, processor_of(socket)}:
             try:
                 _check_plug(database, plug.spec)

@@ -93,7 +93,7 @@ def needs_confirmation(action: Action, targets: Sequence[Target], argument: str 
     return action.danger >= Danger.MODERATE or len(targets) > 1 or to_nothing
 
 
-def place_of(targets: Sequence[Target], cluster: str, words: Words) -> str:
+def network_and_cluster_text(targets: Sequence[Target], cluster: str, words: Words) -> str:
     """Return the network, or the number of networks, and the cluster of the targets."""
     names = {target.network for target in targets if target.network}
     network = ""
@@ -117,7 +117,7 @@ def question(
     verb = effect.label if effect else action.description(words)
     kind = words.of(targets[0].kind)
     amount = effect.amount(targets) if effect and effect.amount else plural(len(targets), kind)
-    scope_text = place_of(targets, cluster, words)
+    scope_text = network_and_cluster_text(targets, cluster, words)
     lines = [
         line(
             (verb, Tone.STRONG),

@@ -122,7 +122,7 @@ def _status(state: State, tabs: Sequence[Label], width: int) -> list[Label]:
     right = [*tabs, Label("  "), *_health(state, tabs=bool(tabs))]
     room = width - _size(right)
     why = without_address(state.why)
-    left = _place(state, max(room // 2, room - size(why) - 2) if why else room)
+    left = _location_labels(state, max(room // 2, room - size(why) - 2) if why else room)
     if why and (spare := room - _size(left) - 2) > 9:
         text = state.why if size(state.why) <= spare else one_line(why, spare)
         left.append(Label(f"  {text}", Tone.BAD))
@@ -153,7 +153,7 @@ def _problems(problems: int, alerts: int) -> Label:
     return Label("✓ no problems  ", Tone.GOOD, "view.overview")
 
 
-def _place(state: State, room: int) -> list[Label]:
+def _location_labels(state: State, room: int) -> list[Label]:
     """Return program, cluster, network and trail; omit what matters least until they fit."""
     program = [Label(" flowctl ", Tone.HEAD, "menu")]
     mark, tone = ("! ", Tone.CHIP) if state.production else ("", Tone.STRONG)

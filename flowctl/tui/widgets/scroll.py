@@ -16,7 +16,7 @@ from flowctl.output.render.cluster.log_lines import (
     LogLine,
     Style,
     names_width,
-    place_of,
+    position_of,
 )
 from flowctl.tui.widgets.canvas import Scrollable
 from flowctl.tui.widgets.pager import cut, highlight_matches, wrap_line
@@ -51,7 +51,7 @@ class Scroll(Scrollable):
             sum(map(self.line_filter.finds, self.book.lines)) if self.line_filter.pattern else 0
         )
         if not self.follow:
-            self._top = place_of(self.shown, anchor)
+            self._top = position_of(self.shown, anchor)
         self.draw()
 
     def draw(self) -> None:

@@ -69,7 +69,7 @@ def test_decorated_network_equals_its_recipe() -> None:
     recipe = recipe_of(Everything)
     assert recipe["network"] == "shop"
     assert recipe["strategy"] == "efficient"
-    folder, module = values.place_of(Price)
+    folder, module = values.import_location_of_class(Price)
     assert module == f"{__name__}:Price"
     assert recipe["processors"]["prices"] == {
         "source": {"path": folder, "module": module},
@@ -224,7 +224,7 @@ def test_workers_import_a_class_from_its_source_location(
     home.__file__ = file
     monkeypatch.setitem(sys.modules, module, home)
     monkeypatch.setattr(OrderStore, "__module__", module)
-    assert values.place_of(OrderStore) == (folder, f"{name}:OrderStore")
+    assert values.import_location_of_class(OrderStore) == (folder, f"{name}:OrderStore")
 
 
 def test_class_without_a_file_must_declare_its_source(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -51,7 +51,8 @@ def compose(changes: Iterable[AlertChange], cluster: str) -> AlertMessage:
     """Return the message about these changes: each alert once, active and critical ones first."""
     # The alphabet gives the order: `began` before `ended`, `critical` before `warning`.
     alerts = sorted(
-        _fold(changes), key=lambda alert: (alert.status, alert.severity, alert.rule, _place(alert))
+        _fold(changes),
+        key=lambda alert: (alert.status, alert.severity, alert.rule, _object_address(alert)),
     )
     subject = one_line(printable(f"[{cluster}] {_summary(alerts)}"), _LONGEST_SUBJECT)
     return AlertMessage(subject, "".join(f"{_line(alert)}\n" for alert in alerts), alerts)
@@ -122,7 +123,7 @@ def _fold(changes: Iterable[AlertChange]) -> Iterable[ReportedAlert]:
     return latest.values()
 
 
-def _place(alert: ReportedAlert) -> str:
+def _object_address(alert: ReportedAlert) -> str:
     is_complete = not alert.network or alert.object.startswith(queue_prefix(alert.network))
     return alert.object if is_complete else address_of(alert.network, alert.object)
 
@@ -137,7 +138,7 @@ def _summary(alerts: Sequence[ReportedAlert]) -> str:
     is_critical = any(alert.severity == "critical" and not alert.ended_at for alert in alerts)
     mark = "CRITICAL: " if is_critical else ""
     if len(alerts) == 1:
-        return f"{mark}{alerts[0].rule} {_verb(alerts[0])}: {_place(alerts[0])}"
+        return f"{mark}{alerts[0].rule} {_verb(alerts[0])}: {_object_address(alerts[0])}"
     counts = [f"{plural(n, 'alert')} {verb}" for verb, n in Counter(map(_verb, alerts)).items()]
     rules = first_of(list(dict.fromkeys(alert.rule for alert in alerts)))
     return f"{mark}{', '.join(counts)}: {rules}"

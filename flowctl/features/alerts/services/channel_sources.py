@@ -49,7 +49,7 @@ def open_all(control: Control, stored: Iterable[StoredChannel]) -> list[ChannelS
     sources = [_open_stored(control, channel) for channel in stored]
     identities = {source.channel.identity for source in sources if source.channel}
     for url in filter(is_channel, dict.fromkeys(control.settings.adaptors)):
-        place = unique_place(url, [source.place for source in sources])
+        place = unique_label(url, [source.place for source in sources])
         source = open_source(control, url, place)
         if source.channel and source.channel.identity in identities:
             log.info("%s in the setting adaptors is replaced by a stored channel", place)
@@ -58,7 +58,7 @@ def open_all(control: Control, stored: Iterable[StoredChannel]) -> list[ChannelS
     return sources
 
 
-def unique_place(url: str, taken: Iterable[str]) -> str:
+def unique_label(url: str, taken: Iterable[str]) -> str:
     """Return a URL without secrets, with a number if others differ only in what is hidden."""
     place = redact_url(url)
     earlier = sum(other == place or other.startswith(f"{place}(") for other in taken)

@@ -23,11 +23,11 @@ class BackupBucket:
             Misconfigured: there are no credentials.
         """
         self._url = url
-        self._place = url.partition("?")[0].rstrip("/")
+        self._folder_url = url.partition("?")[0].rstrip("/")
         bucket = buckets.new_bucket(url, credentials)
         if bucket is None:
             raise Misconfigured(
-                f"there are no credentials for {self._place}",
+                f"there are no credentials for {self._folder_url}",
                 remedy=f"set {' and '.join(bucket_clients.VARIABLES)}, and repeat the command",
             )
         bucket.send_checksums()
@@ -35,7 +35,7 @@ class BackupBucket:
 
     def url_of(self, name: str) -> str:
         """Return the URL of an object, without options."""
-        return f"{self._place}/{name}"
+        return f"{self._folder_url}/{name}"
 
     def names(self) -> list[str]:
         """Return the names of all objects."""
@@ -53,7 +53,7 @@ class BackupBucket:
             written = hashlib.file_digest(stream, "sha256")
         if stored.digest() != written.digest():
             self.delete(file.name)
-            raise Unavailable(f"{self._place} does not return what was written")
+            raise Unavailable(f"{self._folder_url} does not return what was written")
 
     def download(self, name: str, file: Path) -> None:
         """Write an object to a file."""
@@ -71,6 +71,6 @@ class BackupBucket:
             yield
         except OSError as error:
             raise Unavailable(
-                f"cannot use {self._place}: {error.strerror}",
+                f"cannot use {self._folder_url}: {error.strerror}",
                 remedy="check the bucket; backups also need s3:ListBucket",
             ) from error

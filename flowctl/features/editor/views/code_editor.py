@@ -352,7 +352,7 @@ def _processor_of(target: Target, control: Control) -> tuple[str, str]:
     """Return the network and the name of the processor that an object belongs to."""
     if target.kind == "failure":
         return target.network, target.processor
-    return editing.place_of(control, target.kind, target.address)
+    return editing.network_and_processor_of(control, target.kind, target.address)
 
 
 def _failure_of(control: Control, target: Target, processor: Target) -> Call | None:

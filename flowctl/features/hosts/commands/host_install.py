@@ -24,7 +24,7 @@ from flowctl.features.hosts.commands.host_commands import Hosts, Key, Path
 from flowctl.features.hosts.commands.host_completion import complete_host
 from flowctl.features.hosts.commands.host_progress import HostProgress
 from flowctl.features.hosts.rules.host_install import RequestedOptions
-from flowctl.features.hosts.rules.nightly_backups import NONE, OFF, BackupPlace
+from flowctl.features.hosts.rules.nightly_backups import NONE, OFF, BackupLocation
 from flowctl.features.hosts.services import addresses, cluster_facts
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.backups import backup_setup
@@ -207,7 +207,7 @@ def _find_hosts(
     return targets, addresses.resolve_among(names, known)
 
 
-def requested_backups(text: str, targets: list[HostAddress]) -> BackupPlace | None:
+def requested_backups(text: str, targets: list[HostAddress]) -> BackupLocation | None:
     """Return what `--backups` requests; None without that option."""
     if not text:
         return None
@@ -215,8 +215,8 @@ def requested_backups(text: str, targets: list[HostAddress]) -> BackupPlace | No
         return OFF
     if text.startswith("s3://"):
         options = bucket_clients.configured_options(text, buckets.parse(text)[2])
-        return BackupPlace(bucket=buckets.with_options(text, options) if options else text)
-    return BackupPlace(host=_target_name("--backups", text, targets))
+        return BackupLocation(bucket=buckets.with_options(text, options) if options else text)
+    return BackupLocation(host=_target_name("--backups", text, targets))
 
 
 def bucket_credentials(text: str) -> str:

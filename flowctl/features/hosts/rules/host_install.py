@@ -11,7 +11,7 @@ release is built beside the old one while the old workers continue:
     /opt/flowctl/certificates/          copies of the files that the URLs name
     /opt/flowctl/home/                  state of daemons that do not run under systemd
 
-The name of a *release* consists of the version, a digest of its wheel, and a random suffix.
+The name of a release consists of the version, a digest of its wheel, and a random suffix.
 """
 
 from __future__ import annotations

@@ -18,24 +18,24 @@ NONE = "none"
 """The value of an option that turns something off."""
 
 
-class BackupPlace(Struct, frozen=True, kw_only=True):
+class BackupLocation(Struct, frozen=True, kw_only=True):
     """The host that makes the backups, and their bucket; as a request, either may be open."""
 
     host: str = ""
     bucket: str = ""
 
 
-OFF = BackupPlace()
+OFF = BackupLocation()
 
 
-def choose_place(
-    requested: BackupPlace | None,
+def choose_location(
+    requested: BackupLocation | None,
     present: BackupRecord | None,
     *,
     candidates: Sequence[str],
     listed: Collection[str],
     beside_servers: Collection[str],
-) -> BackupPlace | None:
+) -> BackupLocation | None:
     """Return the place of the backups, or `OFF`; None if no host can make them.
 
     `candidates` are the hosts of the command that have services, `listed` those of the cluster,
@@ -52,12 +52,12 @@ def choose_place(
     if present and present.host in listed:
         hosts.insert(0, present.host)
     safe = [host for host in hosts if host not in beside_servers]
-    return next((BackupPlace(host=host, bucket=bucket) for host in (*safe, *hosts)), None)
+    return next((BackupLocation(host=host, bucket=bucket) for host in (*safe, *hosts)), None)
 
 
-def place_of(record: BackupRecord | None) -> BackupPlace | None:
+def location_in(record: BackupRecord | None) -> BackupLocation | None:
     """Return the place in a record."""
-    return BackupPlace(host=record.host, bucket=record.bucket) if record else None
+    return BackupLocation(host=record.host, bucket=record.bucket) if record else None
 
 
 def describe_time(present: str) -> Iterator[str]:
@@ -66,7 +66,7 @@ def describe_time(present: str) -> Iterator[str]:
         yield f"move the nightly backup from {FORMER_TIME} to {TIME}"
 
 
-def describe(place: BackupPlace, before: BackupPlace | None) -> Iterator[tuple[str, str]]:
+def describe(place: BackupLocation, before: BackupLocation | None) -> Iterator[tuple[str, str]]:
     """Yield each change with the name of its host."""
     if before and before.host not in ("", place.host):
         yield before.host, f"make no more backups; those in {FOLDER} stay"

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from flowctl.errors import FlowError
 from flowctl.features.hosts.rules import nightly_backups
 from flowctl.features.hosts.rules.host_install import RequestedOptions
-from flowctl.features.hosts.rules.nightly_backups import OFF, BackupPlace
+from flowctl.features.hosts.rules.nightly_backups import OFF, BackupLocation
 from flowctl.features.hosts.rules.servers import member_settings, members
 from flowctl.features.hosts.services import addresses, host_install
 from flowctl.features.hosts.services.addresses import HostAddress
@@ -54,7 +54,7 @@ class ClusterUpdate:
         self._warnings: list[tuple[str, str]] = []
 
     def include_cluster(
-        self, servers: Sequence[HostAddress], requested: BackupPlace | None, credentials: str
+        self, servers: Sequence[HostAddress], requested: BackupLocation | None, credentials: str
     ) -> None:
         """Also update the members, and set backups up if they are `requested` or there are none.
 

@@ -5,9 +5,8 @@ These functions run on the host, over SSH.
 For root they are systemd services, if systemd is running. Otherwise they are background processes
 as with `flowctl up`, which only the next `flowctl host install` restarts.
 
-A *release* is one installed version of flowctl; `rules/host_install.py` shows their files. This
-code runs from a release, so `sys.prefix` is the folder of that, and its parent `place` is the
-folder of the installation.
+This code runs from an installed release, so `sys.prefix` is the folder of that release. The parent
+of this folder is the installation; `rules/host_install.py` shows the files.
 """
 
 from __future__ import annotations

@@ -1,7 +1,4 @@
-"""Examines a host before an installation, and describes what that will change. Only reads.
-
-A *release* is one installed version of flowctl; `rules/host_install.py` shows their files.
-"""
+"""Examines a host before an installation, and describes what that will change. Only reads."""
 
 from __future__ import annotations
 

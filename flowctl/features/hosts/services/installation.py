@@ -8,8 +8,6 @@
    as they are.
 
 Every step can be repeated.
-
-A *release* is one installed version of flowctl; `rules/host_install.py` shows their files.
 """
 
 from __future__ import annotations

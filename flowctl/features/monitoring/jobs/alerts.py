@@ -2,8 +2,6 @@
 
 The sentence of an active alert follows the finding about its object, which `flowctl status` shows
 too.
-
-A *term* is the time for which one scheduler leads; the database refuses writes with an earlier one.
 """
 
 from __future__ import annotations

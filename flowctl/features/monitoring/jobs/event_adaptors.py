@@ -291,7 +291,7 @@ class Adaptors:
         for url in dict.fromkeys(control.settings.adaptors):
             if not channel_sources.is_channel(url):
                 taken = [adaptor.place for adaptor in self._for_events]
-                place = channel_sources.unique_place(url, taken)
+                place = channel_sources.unique_label(url, taken)
                 self._for_events.append(Adaptor(control, url, place, term))
         self._lock = threading.Lock()
         self._channels: list[AlertAdaptor] = []

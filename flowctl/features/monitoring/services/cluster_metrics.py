@@ -116,7 +116,7 @@ def _all_calls(processors: Sequence[Processor], totals: Totals) -> Iterator[Metr
     wholes = []
     tasks = []
     for processor in processors:
-        place = _place(processor)
+        place = _network_and_name(processor)
         track = processor.spec.track
         wholes.append(_Counted(place, track, totals.get(place, Counter())))
         for socket in processor.spec.sockets:
@@ -171,16 +171,24 @@ def _processors(processors: Sequence[Processor], workers: Iterable[Worker]) -> I
             "Calls that can run at the same time now",
             lambda processor: processor.running_concurrency,
         ),
-        ("busy_executors", "Calls that run now", lambda processor: busy[_place(processor)]),
-        ("memory_bytes", "Memory of the workers", lambda processor: memory[_place(processor)]),
+        (
+            "busy_executors",
+            "Calls that run now",
+            lambda processor: busy[_network_and_name(processor)],
+        ),
+        (
+            "memory_bytes",
+            "Memory of the workers",
+            lambda processor: memory[_network_and_name(processor)],
+        ),
         ("failing", "Whether it cannot start", lambda processor: int(bool(processor.error))),
     )
     for name, text, read in figures:
-        rows = ((_place(processor), read(processor)) for processor in processors)
+        rows = ((_network_and_name(processor), read(processor)) for processor in processors)
         yield _gauge(f"processor_{name}", text, _PROCESSOR, rows)
 
 
-def _place(processor: Processor) -> tuple[str, str]:
+def _network_and_name(processor: Processor) -> tuple[str, str]:
     return processor.network, processor.name
 
 
@@ -234,7 +242,7 @@ def _failing_tasks(
 ) -> Iterator[Metric]:
     known = task_failures.read(control)
     tasks = {
-        (*_place(processor), socket.name): known.get(
+        (*_network_and_name(processor), socket.name): known.get(
             (processor.network, socket_name(processor.name, socket.name)), NO_FAILURES
         )
         for processor in processors

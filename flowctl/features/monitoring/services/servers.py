@@ -36,7 +36,7 @@ from flowctl.model.cluster.servers import (
     BrokerNode,
     Member,
     PostgresState,
-    place_of,
+    member_host,
 )
 from flowctl.services.control import Control, LazyBroker
 from flowctl.services.queues import broker_policies, queues
@@ -160,7 +160,7 @@ def _survey_database(control: Control, probes: _Probes, *, with_failover: bool) 
     if not control.settings.state.startswith("postgres"):
         return []
     readers = {
-        place_of(*server, _POSTGRES_PORT): read
+        member_host(*server, _POSTGRES_PORT): read
         for server, read in control.store.replication.readers().items()
     }
     try:
@@ -226,7 +226,7 @@ def _begin_broker(
         hostname = url.hostname or "localhost"
         port = url.port or default_port
         # Other checks report the only node.
-        responses[place_of(hostname, port, default_port)] = (
+        responses[member_host(hostname, port, default_port)] = (
             probes.start_port(hostname, port, with_handshake=False)
             if len(urls) > 1
             else lambda: True

@@ -13,7 +13,7 @@ from flowctl.features.monitoring.services import flow_graphs, queue_rates
 from flowctl.model.addresses import QueueName, address_of, processor_of
 from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket, Topology, schedule_text
-from flowctl.model.networks.naming import target_place
+from flowctl.model.networks.naming import resolve_target
 from flowctl.model.summaries import TreeItem
 from flowctl.planning.desired_concurrency import ready_concurrency
 from flowctl.services import object_names
@@ -46,7 +46,7 @@ def of(control: Control, kind: str, address: str) -> list[TreeItem]:
         return network_tree(control, address)
     if kind in ("agent", "node"):
         return _of_host(control, kind, address)
-    place = _place(control, kind, address)
+    place = _position_of(control, kind, address)
     tree = _network_tree(control, place.network)
     if kind == "worker":
         return [tree.worker(fleet.worker(control, address))]
@@ -72,7 +72,7 @@ def upstream_tree(control: Control, kind: str, address: str) -> list[TreeItem]:
         plug = plugs.find(control, address)
         tree = _network_tree(control, plug.network)
         return [tree.upstream_plug(tree.plugs[plug.name], set())]
-    place = _place(control, kind, address)
+    place = _position_of(control, kind, address)
     tree = _network_tree(control, place.network)
     if place.socket:
         return [tree.upstream(tree.sockets[place.socket], set())]
@@ -88,7 +88,7 @@ class _TreePosition:
     socket: str = ""
 
 
-def _place(control: Control, kind: str, address: str) -> _TreePosition:
+def _position_of(control: Control, kind: str, address: str) -> _TreePosition:
     if kind == "processor":
         processor = processors.find(control, address)
         return _TreePosition(processor.network, processor.name)
@@ -100,7 +100,7 @@ def _place(control: Control, kind: str, address: str) -> _TreePosition:
         return _TreePosition(users[0].network, task.processor)
     if kind == "plug":
         plug = plugs.find(control, address)
-        network, target = target_place(plug.network, plug.spec)
+        network, target = resolve_target(plug.network, plug.spec)
         return _TreePosition(network, processor_of(target), target)
     if kind == "queue":
         address = _owner(control, queues.find(control, address))

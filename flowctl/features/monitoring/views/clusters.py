@@ -42,7 +42,7 @@ class Clusters(ListView):
     def __init__(self, location: ViewLocation) -> None:
         super().__init__(location)
         self._readings: dict[str, FeedReading] = {}
-        self._places: Mapping[str, str] = {}
+        self._locations: Mapping[str, str] = {}
         self._pools: list[ThreadPool] = []
         self._feeds: list[PeriodicReader] = []
 
@@ -54,8 +54,8 @@ class Clusters(ListView):
         except FlowError as error:
             self.main_screen.show_message(f"{error.message}; {error.remedy}", Tone.BAD)
             return
-        self._places = {context.name: contexts.place(context) for context in known}
-        for name in self._places:
+        self._locations = {context.name: contexts.place(context) for context in known}
+        for name in self._locations:
             self._readings[name] = FeedReading()
             self._watch(name)
         self._draw()
@@ -87,7 +87,7 @@ class Clusters(ListView):
         rows = [
             Cluster(
                 name,
-                self._places[name],
+                self._locations[name],
                 reading.value,
                 reading.error.message if reading.error else "",
             )

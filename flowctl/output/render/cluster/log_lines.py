@@ -155,7 +155,7 @@ class Book:
         self.lines = []
 
 
-def place_of(shown: Sequence[LogLine | None], entry: LogLine | None) -> int:
+def position_of(shown: Sequence[LogLine | None], entry: LogLine | None) -> int:
     """Return the position of a line, or where it would be inserted."""
     if entry is None:
         return 0

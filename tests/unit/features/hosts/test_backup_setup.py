@@ -19,7 +19,7 @@ from flowctl.errors import FlowError, Refused
 from flowctl.features.backup.services import credentials
 from flowctl.features.backup.services.nightly import BackupJob
 from flowctl.features.hosts.rules.host_install import HostFacts
-from flowctl.features.hosts.rules.nightly_backups import OFF, TIME, BackupPlace
+from flowctl.features.hosts.rules.nightly_backups import OFF, TIME, BackupLocation
 from flowctl.features.hosts.rules.servers.facts import ServersFacts
 from flowctl.features.hosts.services import host_access, host_install, host_survey, systemd_units
 from flowctl.features.hosts.services.addresses import HostAddress
@@ -35,7 +35,7 @@ from flowctl.services.control import Control
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
 ON_H3 = BackupRecord(kind=NIGHTLY, host="h3", since=NOW)
-BUCKET = BackupPlace(bucket="s3://backups")
+BUCKET = BackupLocation(bucket="s3://backups")
 
 
 def raise_error(_host: HostAddress, error: FlowError) -> None:
@@ -44,7 +44,7 @@ def raise_error(_host: HostAddress, error: FlowError) -> None:
 
 def backup_setup(
     settings: Settings,
-    requested: BackupPlace | None = None,
+    requested: BackupLocation | None = None,
     *,
     servers: Any = None,
     has_services: bool = True,
@@ -90,7 +90,7 @@ class TimerHost:
 def test_the_recovery_key_stays_until_the_backups_are_turned_off(
     control: Control, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def install(user: str, place: BackupPlace) -> None:
+    def install(user: str, place: BackupLocation) -> None:
         settings = load({"FLOWCTL_HOME": str(tmp_path / user)})
         settings.paths.make()
         backup_setup(settings, place, servers=servers).run(control)
@@ -110,35 +110,35 @@ def test_the_recovery_key_stays_until_the_backups_are_turned_off(
     monkeypatch.setattr(host_access, "connect", lambda host, _: nullcontext(hosts[host.name]))
     monkeypatch.setattr(host_install, "require_installed", lambda host, _: Host(address=""))
     control.store.hosts.put([Host(address=name) for name in hosts])
-    install("operator", BackupPlace(host="h3"))
+    install("operator", BackupLocation(host="h3"))
     (saved,) = tmp_path.rglob("recovery.keys")
-    install("colleague", BackupPlace(host="h2"))
+    install("colleague", BackupLocation(host="h2"))
     assert hosts["h3"].job == BackupJob()
     assert credentials.find_private_key(hosts["h2"].job.servers, saved)
 
     Path(cluster_key.FILE).unlink()
     with pytest.raises(FlowError, match="have the recovery key"):
-        install("colleague", BackupPlace(host="h3"))
+        install("colleague", BackupLocation(host="h3"))
     assert list(tmp_path.rglob("recovery.keys")) == [saved]
-    install("colleague", BackupPlace(host="h2"))  # the timer there still has the key
-    install("colleague", BackupPlace(host="h3"))
+    install("colleague", BackupLocation(host="h2"))  # the timer there still has the key
+    install("colleague", BackupLocation(host="h3"))
     assert credentials.find_private_key(hosts["h3"].job.servers, saved)
 
     install("colleague", OFF)
-    install("colleague", BackupPlace(host="h3"))
+    install("colleague", BackupLocation(host="h3"))
     with pytest.raises(FlowError, match="does not contain it"):
         credentials.find_private_key(hosts["h3"].job.servers, saved)
 
 
-@pytest.mark.parametrize("place", [BackupPlace(host="h2"), BUCKET], ids=["host", "bucket"])
+@pytest.mark.parametrize("place", [BackupLocation(host="h2"), BUCKET], ids=["host", "bucket"])
 def test_backups_stay_in_their_place_if_the_first_one_in_the_new_place_fails(
-    control: Control, monkeypatch: pytest.MonkeyPatch, place: BackupPlace
+    control: Control, monkeypatch: pytest.MonkeyPatch, place: BackupLocation
 ) -> None:
     hosts = {"h2": TimerHost(), "h3": TimerHost()}
     monkeypatch.setattr(host_access, "connect", lambda host, _: nullcontext(hosts[host.name]))
     monkeypatch.setattr(host_install, "require_installed", lambda host, _: Host(address=""))
     control.store.hosts.put([Host(address=name) for name in hosts])
-    backup_setup(control.settings, BackupPlace(host="h3", bucket="s3://old")).run(control)
+    backup_setup(control.settings, BackupLocation(host="h3", bucket="s3://old")).run(control)
     control.store.backups.note_success(NOW, "file")
     before = control.store.backups.records()
     for host in hosts.values():
@@ -162,7 +162,10 @@ def test_own_servers_get_backups_by_default_on_a_host_without_the_database(
 
 
 def planned_update(
-    control: Control, monkeypatch: pytest.MonkeyPatch, requested: BackupPlace | None, time: str = ""
+    control: Control,
+    monkeypatch: pytest.MonkeyPatch,
+    requested: BackupLocation | None,
+    time: str = "",
 ) -> tuple[ClusterUpdate, dict[str, TimerHost]]:
     """Return the update of h2 and h3, whose servers are on three members of 0.7.0."""
 
@@ -246,7 +249,7 @@ def test_installed_servers_get_backups_only_with_their_keys(
 )
 def test_the_plan_warns_if_tasks_can_read_backups(
     control: Control,
-    requested: BackupPlace | None,
+    requested: BackupLocation | None,
     present: BackupRecord | None,
     options: dict[str, Any],
     expected: list[str],
@@ -274,7 +277,7 @@ def test_only_a_unit_of_the_administrator_is_renamed(tmp_path: Path) -> None:
     [("h1 h2 h3", None, ["h3"]), ("h1 h2 h3", BUCKET, []), ("h0 h1 h3", None, [])],
 )
 def test_the_plan_warns_if_the_backups_can_be_lost_with_two_members(
-    control: Control, members: str, requested: BackupPlace | None, expected: list[str]
+    control: Control, members: str, requested: BackupLocation | None, expected: list[str]
 ) -> None:
     hosts = [SimpleNamespace(name=name, facts=ServersFacts()) for name in members.split()]
     servers = SimpleNamespace(hosts=hosts, is_replicated=True, is_named=lambda _name: False)

@@ -18,7 +18,7 @@ from flowctl.features.backup.services import backups
 from flowctl.features.hosts.commands import host_commands, host_recover
 from flowctl.features.hosts.rules import nightly_backups, recovery
 from flowctl.features.hosts.rules.host_install import HostFacts, InstalledConfig, RequestedOptions
-from flowctl.features.hosts.rules.nightly_backups import OFF, BackupPlace
+from flowctl.features.hosts.rules.nightly_backups import OFF, BackupLocation
 from flowctl.features.hosts.rules.recovery import HostFate
 from flowctl.features.hosts.rules.servers.facts import ServersFacts
 from flowctl.features.hosts.services import cluster_facts, host_survey
@@ -44,30 +44,35 @@ def nightly(host: str, bucket: str = "") -> BackupRecord:
 @pytest.mark.parametrize(
     ("requested", "present", "candidates", "expected"),
     [
-        (None, None, "h1 h2 h3", BackupPlace(host="h3")),
-        (None, None, "h1", BackupPlace(host="h1")),
+        (None, None, "h1 h2 h3", BackupLocation(host="h3")),
+        (None, None, "h1", BackupLocation(host="h1")),
         (None, None, "", None),
-        (None, nightly("h2"), "h1 h3", BackupPlace(host="h2")),
-        (None, nightly("h1"), "h2", BackupPlace(host="h2")),
-        (None, nightly("removed", BUCKET), "h2", BackupPlace(host="h2", bucket=BUCKET)),
+        (None, nightly("h2"), "h1 h3", BackupLocation(host="h2")),
+        (None, nightly("h1"), "h2", BackupLocation(host="h2")),
+        (None, nightly("removed", BUCKET), "h2", BackupLocation(host="h2", bucket=BUCKET)),
         (None, nightly(""), "h2", OFF),
         (OFF, nightly("h2"), "h2", OFF),
-        (BackupPlace(host="h1"), nightly("h2", BUCKET), "h1 h2", BackupPlace(host="h1")),
-        (BackupPlace(bucket=BUCKET), nightly("h2"), "h3", BackupPlace(host="h2", bucket=BUCKET)),
+        (BackupLocation(host="h1"), nightly("h2", BUCKET), "h1 h2", BackupLocation(host="h1")),
+        (
+            BackupLocation(bucket=BUCKET),
+            nightly("h2"),
+            "h3",
+            BackupLocation(host="h2", bucket=BUCKET),
+        ),
     ],
 )
 def test_backups_stay_in_their_place_unless_it_is_beside_the_servers(
-    requested: BackupPlace | None,
+    requested: BackupLocation | None,
     present: BackupRecord | None,
     candidates: str,
-    expected: BackupPlace | None,
+    expected: BackupLocation | None,
 ) -> None:
     hosts = {
         "candidates": candidates.split(),
         "listed": ["h1", "h2", "h3"],
         "beside_servers": ["h1"],
     }
-    assert nightly_backups.choose_place(requested, present, **hosts) == expected
+    assert nightly_backups.choose_location(requested, present, **hosts) == expected
 
 
 def test_servers_that_work_are_replaced_only_by_an_incomplete_recovery() -> None:
@@ -201,7 +206,7 @@ def test_the_newest_backup_that_can_be_read_is_used(control: Control, folder: Pa
     assert header.at is not None
     assert header.began_at < header.at
     assert backup.hosts == control.store.hosts.hosts()
-    assert nightly_backups.place_of(backup.nightly) == BackupPlace(host="h3")
+    assert nightly_backups.location_in(backup.nightly) == BackupLocation(host="h3")
     released = find(f"h3:{old}")
     assert (released.nightly, released.agents["released"].slots) == (None, 32)
     with pytest.raises(Refused, match="No such file"):

@@ -104,18 +104,18 @@ def servers_at(
     """Return the servers on the hosts with these names or addresses."""
     state_login = f"{NAME}:{quote(state_password, safe='')}"
     broker_login = f"{NAME}:{quote(broker_password, safe='')}"
-    databases = places(names, POSTGRES_PORT)
+    databases = hosts_with_port(names, POSTGRES_PORT)
     return Servers(
         state=f"postgresql://{state_login}@{databases}/{NAME}?sslmode=verify-full",
-        broker=f"amqps://{broker_login}@{places(names, AMQP_PORT)}/{NAME}",
+        broker=f"amqps://{broker_login}@{hosts_with_port(names, AMQP_PORT)}/{NAME}",
         authority=authority,
     )
 
 
-def places(names: Sequence[str], port: int) -> str:
+def hosts_with_port(names: Sequence[str], port: int) -> str:
     """Return hosts with a port, as a URL lists them.
 
-    >>> places(["h1", "2001:db8::7"], 5432)
+    >>> hosts_with_port(["h1", "2001:db8::7"], 5432)
     'h1:5432,[2001:db8::7]:5432'
     """
     return ",".join(f"[{name}]:{port}" if ":" in name else f"{name}:{port}" for name in names)

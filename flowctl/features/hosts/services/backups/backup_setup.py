@@ -23,7 +23,7 @@ from flowctl.features.backup.services import credentials
 from flowctl.features.backup.services.nightly import BackupJob
 from flowctl.features.hosts.rules import host_install as plans
 from flowctl.features.hosts.rules import nightly_backups
-from flowctl.features.hosts.rules.nightly_backups import OFF, BackupPlace
+from flowctl.features.hosts.rules.nightly_backups import OFF, BackupLocation
 from flowctl.features.hosts.services import addresses, host_access, host_install
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.backups import backup_timer, cluster_key
@@ -48,7 +48,7 @@ class BackupSetup:
         installation: Installation,
         report: Callable[[str, str], None],
         *,
-        requested: BackupPlace | None,
+        requested: BackupLocation | None,
         servers: ServersHosts | None,
         bucket_credentials: str = "",
     ) -> None:
@@ -77,7 +77,7 @@ class BackupSetup:
             Refused: the request cannot be fulfilled.
         """
         place = self._choose(present, listed)
-        before = nightly_backups.place_of(present)
+        before = nightly_backups.location_in(present)
         if place is None or place == before:
             return []
         changes = list(nightly_backups.describe(place, before))
@@ -135,20 +135,20 @@ class BackupSetup:
             self._remove_timer(hosts[present.host])
 
     def _readable_by_tasks(
-        self, place: BackupPlace | None, present: BackupRecord | None
+        self, place: BackupLocation | None, present: BackupRecord | None
     ) -> Iterator[tuple[str, str]]:
         """Yield a warning for each way in which tasks can get at backups."""
         for name, surveyed in self._installation.surveyed.items():
             if not surveyed.has_services:
                 yield name, "warning: its tasks can read backups that you keep there, and make some"
         # A host keeps the credentials of its bucket only while the place stays.
-        is_new = place != nightly_backups.place_of(present)
+        is_new = place != nightly_backups.location_in(present)
         if place and place.bucket and is_new and not self._bucket_credentials:
             yield place.host, "warning: its role writes the bucket, so tasks can read the backups"
             variables = " and ".join(bucket_clients.VARIABLES)
             yield place.host, f"try: set lasting {variables}, and use --backups s3://BUCKET"
 
-    def _choose(self, present: BackupRecord | None, listed: Sequence[str]) -> BackupPlace | None:
+    def _choose(self, present: BackupRecord | None, listed: Sequence[str]) -> BackupLocation | None:
         if self._servers is None and present and present.key_id and self._requested != OFF:
             raise Refused(
                 "the backups contain the keys of the servers",
@@ -159,7 +159,7 @@ class BackupSetup:
         candidates = [name for name in surveyed if surveyed[name].has_services]
         if self._requested and self._requested.host not in ("", *candidates):
             raise Refused(f"--backups {self._requested.host}: the host must run systemd services")
-        return nightly_backups.choose_place(
+        return nightly_backups.choose_location(
             self._requested,
             present,
             candidates=[name for name in candidates if name not in failed],
@@ -181,14 +181,14 @@ class BackupSetup:
         hostnames = [name for host in hosts for name in host.facts.hostnames]
         return {*(host.name for host in hosts), *hostnames, *aliases}
 
-    def _is_beside_servers(self, place: BackupPlace) -> bool:
+    def _is_beside_servers(self, place: BackupLocation) -> bool:
         return place.host in self._hosts_with_servers() and not place.bucket
 
     def _set_up(
         self,
         control: Control,
         host: HostAddress,
-        place: BackupPlace,
+        place: BackupLocation,
         present: BackupRecord | None,
         *,
         has_earlier: bool,
@@ -214,7 +214,7 @@ class BackupSetup:
             try:
                 _make_backup(control, shell)
             except FlowError as error:
-                if present and has_earlier and nightly_backups.place_of(present) != place:
+                if present and has_earlier and nightly_backups.location_in(present) != place:
                     control.store.backups.put(present)
                     if present.host == place.host:
                         install_timer(msgspec.json.encode(before))
@@ -223,7 +223,7 @@ class BackupSetup:
                     error.message += f"; the backups stay {present.place}"
                 raise
 
-    def _job(self, before: BackupJob, place: BackupPlace, key_id: str) -> BackupJob:
+    def _job(self, before: BackupJob, place: BackupLocation, key_id: str) -> BackupJob:
         """Return the settings for a host; it keeps the credentials of its bucket."""
         kept = before.bucket_credentials if before.bucket == place.bucket else ""
         bucket_credentials = (self._bucket_credentials or kept) if place.bucket else ""
@@ -265,8 +265,8 @@ class BackupSetup:
     def _advice(self) -> str:
         return f"keep a copy of {self._key_file} away from the hosts"
 
-    def _record(self, before: BackupRecord, place: BackupPlace, job: BackupJob) -> BackupRecord:
-        is_moved = nightly_backups.place_of(before) != place
+    def _record(self, before: BackupRecord, place: BackupLocation, job: BackupJob) -> BackupRecord:
+        is_moved = nightly_backups.location_in(before) != place
         return replace(
             before,
             host=place.host,

@@ -19,7 +19,7 @@ from flowctl.features.hosts.rules.servers.configuration import (
     NAME,
     POSTGRES_PORT,
     Servers,
-    places,
+    hosts_with_port,
 )
 from flowctl.features.hosts.services import host_logins
 from flowctl.features.hosts.services.servers import authority
@@ -62,8 +62,8 @@ def urls_of(settings: Settings, context: Context | None, hosts: Sequence[str]) -
     state, broker = _present_urls(settings, context)
     if hosts_of(state) == list(hosts):
         return state, broker
-    state = with_hosts(state, places(hosts, POSTGRES_PORT))
-    return state, with_hosts(broker, places(hosts, AMQP_PORT))
+    state = with_hosts(state, hosts_with_port(hosts, POSTGRES_PORT))
+    return state, with_hosts(broker, hosts_with_port(hosts, AMQP_PORT))
 
 
 def store(
