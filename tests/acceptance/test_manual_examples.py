@@ -20,7 +20,12 @@ def examples(page):
 
 
 def needs_cluster(page):
-    return any(kind == "console" or OPENS_A_CLUSTER.search(text) for kind, text in examples(page))
+    blocks = examples(page)
+    commands = [
+        line for kind, text in blocks if kind == "console" for line, _ in COMMAND.findall(text)
+    ]
+    has_cluster_command = any(not line.startswith("flowctl run ") for line in commands)
+    return has_cluster_command or any(OPENS_A_CLUSTER.search(text) for _, text in blocks)
 
 
 def cases():

@@ -12,7 +12,7 @@ from tests.pages import DOCS, GENERATED, ROOT, name
 
 VARIABLE = re.compile(r"\bFLOWCTL_[A-Z][A-Z_]*[A-Z]\b")
 ELSEWHERE = {
-    "FLOWCTL_ANSWERS": "docs/reference/functions.md",
+    "FLOWCTL_ANSWERS": "docs/recipes/functions.md",
     "FLOWCTL_ENVIRONMENT": "docs/reference/environments.md",
     "FLOWCTL_FAILPOINT": "tests/README.md",
     "FLOWCTL_FILES": "docs/reference/projects.md",

@@ -86,7 +86,7 @@ def _quote_names(text: str) -> tuple[str, list[int]]:
     return quoted + text[position:], quotes
 
 
-_REMEDY = 'write for example "a.x | [b.y, c.z]"; see docs/reference/compositions.md'
+_REMEDY = 'write for example "a.x | [b.y, c.z]"; see docs/recipes/canvases.md'
 
 
 def _read_node(expression: ast.expr) -> Node:
