@@ -116,6 +116,14 @@ _NO_PRIMARY = (
     "If no server becomes the primary, start those that do not answer; "
     'see "When members fail" in docs/reference/servers.md'
 )
+_NOT_PROMOTED = (
+    "a failover usually takes less than a minute: try again. "
+    "If no server becomes the primary, start the former one, which loses nothing. "
+    "If you cannot, and flowctl installed the servers, run on a member: "
+    "sudo patronictl -c /etc/patroni/config.yml failover flowctl. "
+    "Continue only if it lists no Leader, and choose the standby with the least lag. "
+    "Risk: the last commits are lost"
+)
 _STANDBY = re.compile(r"session is read-only|server is in hot standby mode")
 _FORBIDDEN = re.compile(
     r"authentication failed|role .* does not exist|no pg_hba|permission denied|no password supplied"
@@ -436,8 +444,9 @@ class PostgresDriver(Driver):
         """Return the remedy for a lost connection; the answer of a standby proves the URL."""
         if len(self.servers) < 2:
             return _AWAY
-        if _STANDBY.search(text):
-            return _NO_PRIMARY
+        if standbys := len(_STANDBY.findall(text)):
+            # A single member of three is no majority, and cannot be promoted.
+            return _NOT_PROMOTED if (standbys, len(self.servers)) == (2, 3) else _NO_PRIMARY
         return "after the failure of one server, try again; if all are down, start them"
 
     def insert(

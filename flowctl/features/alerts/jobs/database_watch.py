@@ -126,7 +126,7 @@ class DatabaseWatch:
             self._trying_since = None
             raise
         except FlowError as error:
-            self._error = error.message
+            self._error = "; ".join(filter(None, (error.message, error.remedy)))
             raise
         self._error = ""
         self._trying_since = None

@@ -105,7 +105,7 @@ def _fold(changes: Iterable[AlertChange]) -> Iterable[ReportedAlert]:
         key = (alert.rule, alert.kind, alert.network, alert.object)
         # Further lines are tracebacks. Passwords are removed before the cut, which could hide what
         # marks them.
-        longest = _LONGEST_SERVER_LINE if alert.kind == "server" else _LONGEST_LINE
+        longest = _LONGEST_SERVER_LINE if alert.kind in ("server", "database") else _LONGEST_LINE
         text = one_line(redactor.text(printable(one_line(alert.sentence, 5000))), longest)
         has_begun = not (change.has_ended or change.is_reminder)
         latest[key] = ReportedAlert(

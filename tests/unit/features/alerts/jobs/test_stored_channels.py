@@ -20,6 +20,7 @@ from flowctl.model.cluster.reports import SchedulerBeat
 from flowctl.output.presenters import kinds
 from flowctl.services.access import secret_values
 from flowctl.services.control import Control
+from flowctl.state.backends.postgres import PostgresDriver
 from tests.unit.features.alerts.jobs.test_alert_channels import (
     OK,
     SECRET,
@@ -222,6 +223,28 @@ def test_schedulers_take_turns_and_report_the_end_once(control: Control, chat: W
     for scheduler in schedulers:
         scheduler.beat()
     assert titles(chat)[4:] == [BEGAN, ENDED]
+
+
+@pytest.mark.parametrize("standbys", [1, 2])
+def test_the_report_has_the_forced_failover_if_a_majority_lacks_a_primary(
+    control: Control, chat: WebServer, standbys: int
+) -> None:
+    reasons = ["session is read-only"] * standbys + ["timeout expired"] * (3 - standbys)
+    attempts = [
+        f'connection to server at "127.0.0.1", port {port} failed: {reason}'
+        for port, reason in enumerate(reasons, 1)
+    ]
+    driver = PostgresDriver("postgresql://127.0.0.1:1,127.0.0.1:2,127.0.0.1:3/flowctl")
+    error = driver.understand(driver.errors("\n".join(attempts))).error
+    _, scheduler, _ = start_three(control, chat)
+    for seconds in (0, 61):
+        control.clock.pass_(seconds)
+        with suppress(StateUnavailable), scheduler.watch.attempt():
+            raise error
+        scheduler.watch.report()
+    (text,) = texts(chat)
+    parts = ("config.yml failover flowctl", "Risk: the last commits are lost")
+    assert [part in text for part in parts] == [standbys == 2] * 2
 
 
 def test_a_restarted_scheduler_reports_and_repeats_nothing(
