@@ -119,9 +119,13 @@ class Connections(Repository):
 def of_daemons(agents: int) -> int:
     """Return the connections of agents and schedulers.
 
-    Several agents are assumed to have two schedulers.
+    Up to three hosts are assumed to have a scheduler, as the members of replicated servers do.
+
+    >>> [of_daemons(agents) for agents in (0, 1, 2, 3, 10)]
+    [4, 4, 8, 12, 26]
     """
-    return PER_DAEMON * (agents + 2 if agents > 1 else 2)
+    hosts = max(1, agents)
+    return PER_DAEMON * (hosts + min(hosts, 3))
 
 
 def is_pooled(cursor: Any) -> bool:
