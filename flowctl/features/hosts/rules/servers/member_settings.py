@@ -34,7 +34,9 @@ COPY_STALE_STANDBY = f"""{_HEADING}\
 # Commits then stop as soon as the other standby does. Takes the settings of Patroni, and a name.
 # Postgres tries every five seconds; a single failure can occur during a failover.
 failure='could not receive data from WAL stream: ERROR: .* has already been removed'
-count=$(journalctl --quiet --unit patroni --since -30s --output cat | grep -c "$failure")
+# After the clock was set back, old lines lie in the future, and must not count again and again.
+count=$(journalctl --quiet --unit patroni --since -30s --until now --output cat |
+    grep -c "$failure")
 [ "$count" -ge 4 ] || exit 0
 echo "<4>this standby is too far behind, and copies the database again"
 exec patronictl -c "$1" reinit --force {NAME} "$2"
