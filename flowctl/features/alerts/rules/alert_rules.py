@@ -31,6 +31,8 @@ FILE = "alerts.toml"
 SEVERITIES = ("warning", "critical")
 NO_PROGRESS = "no-progress"
 """The rule for stalled processors; `flowctl status` fails while one of its alerts is active."""
+SERVER_MISSING = "server-missing"
+"""The same for members of the servers."""
 MOST_LAG = 32 * 2**20
 """Bytes; a switch to the next file of the write-ahead log alone can add 16 MiB for a moment."""
 
@@ -66,7 +68,7 @@ DEFAULTS = (
         severity="critical",
     ),
     Rule(
-        name="server-missing",
+        name=SERVER_MISSING,
         kind="server",
         metric="missing",
         above=0,
@@ -213,7 +215,7 @@ CHECKED_RULES = frozenset(
     | {"host-unhealthy", "extension-faulty", "failed-runs", "backup-old", "attempts-failing"}
 )
 """The default rules whose conditions `flowctl status` checks itself, without a delay."""
-MEMBER_RULES = frozenset({"server-missing", "standby-lagging", "standby-asynchronous"})
+MEMBER_RULES = frozenset({SERVER_MISSING, "standby-lagging", "standby-asynchronous"})
 """The same, but only for the members that it can reach."""
 
 

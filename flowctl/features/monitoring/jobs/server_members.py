@@ -75,7 +75,7 @@ def member_readings(
         missing = None if member.unchecked else float(bool(member.fault))
         yield (
             ("server", "", member.name, "missing"),
-            (missing, server_findings.describe_fault(member)),
+            (missing, server_findings.describe_for_alert(member, members)),
         )
         if member.lag is not None:
             lag = float(member.lag), server_findings.describe_lag(member)

@@ -67,8 +67,27 @@ def of_members(members: Sequence[Member]) -> Iterator[Finding]:
 
 def _absent_hosts(members: Sequence[Member]) -> set[str]:
     """Return the hosts of installed servers on which nothing responds."""
-    responding = {member.hostname for member in members if member.fault != SILENT}
-    return {member.hostname for member in members if member.is_installed} - responding
+    return {member.hostname for member in members if member.is_installed} - _live_hosts(members)
+
+
+def _live_hosts(members: Sequence[Member]) -> set[str]:
+    """Return the hosts on which a server has answered; a port behind a firewall has not."""
+    return {
+        member.hostname
+        for member in members
+        if member.fault != SILENT and member.unchecked != CLOSED_PORTS
+    }
+
+
+def may_be_slow(members: Sequence[Member]) -> bool:
+    """Return whether a silent member may only be slow, or far from this machine.
+
+    That is so if its host responds otherwise, or if all Postgres servers are silent: the caller
+    has just used one of them.
+    """
+    silent_hosts = {member.hostname for member in members if member.fault == SILENT}
+    faults = {member.fault for member in members if member.service == POSTGRES}
+    return bool(silent_hosts & _live_hosts(members)) or faults == {SILENT}
 
 
 def _remedy(member: Member, absent: set[str]) -> str:
@@ -141,6 +160,15 @@ def checked_objects(members: Sequence[Member]) -> set[str]:
 def describe_fault(member: Member) -> str:
     """Return what is wrong with a member; empty if nothing is."""
     return f"{member.title} {member.fault}" if member.fault else ""
+
+
+def describe_for_alert(member: Member, members: Sequence[Member]) -> str:
+    """Return what is wrong with one of the `members`; with the remedy, if its host runs."""
+    absent = _absent_hosts(members)
+    has_other_alert = member.hostname in absent or waiting_broker(members)
+    if member.fault and member.is_installed and not has_other_alert:
+        return f"{describe_fault(member)}; {_remedy(member, absent)}"
+    return describe_fault(member)
 
 
 def describe_lag(member: Member) -> str:

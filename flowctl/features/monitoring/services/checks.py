@@ -17,7 +17,12 @@ from msgspec.structs import replace
 from flowctl.base.clock import host_offset
 from flowctl.base.text.formatting import age, duration
 from flowctl.errors import BrokerUnavailable, Denied
-from flowctl.features.alerts.rules.alert_rules import CHECKED_RULES, MEMBER_RULES, NO_PROGRESS
+from flowctl.features.alerts.rules.alert_rules import (
+    CHECKED_RULES,
+    MEMBER_RULES,
+    NO_PROGRESS,
+    SERVER_MISSING,
+)
 from flowctl.features.alerts.services import alerts
 from flowctl.features.monitoring.rules import (
     backup_findings,
@@ -520,9 +525,11 @@ def _alerts(observation: Observation) -> Iterator[Finding]:
         readers = (
             row.reader for row in observation.queues or () if (kind, name) == ("queue", row.name)
         )
+        # Firewalls often admit only the members to Patroni and etcd, so the leader checks those.
+        is_problem = alert.kind == "adaptor" or alert.rule == SERVER_MISSING
         yield Finding(
             "alerts",
-            Severity.ERROR if alert.kind == "adaptor" else severity,
+            Severity.ERROR if is_problem else severity,
             alert.sentence,
             details=f", since {age(alert.at, observation.control.clock.now())}",
             kind=kind,

@@ -6,7 +6,14 @@ import pytest
 
 from flowctl.features.monitoring.jobs.server_members import member_readings
 from flowctl.features.monitoring.rules import members, server_findings
+from flowctl.features.monitoring.services import servers, status
+from flowctl.model.cluster.alerts import Alert
 from flowctl.model.cluster.servers import ETCD, POSTGRES, RABBITMQ, SILENT, BrokerNode, Member
+from flowctl.services.control import Control
+from tests import scheduler_fixtures
+
+clock = scheduler_fixtures.clock
+control = scheduler_fixtures.control
 
 
 def texts(listed: list[Member]) -> list[str]:
@@ -95,6 +102,51 @@ def test_status_and_an_alert_give_the_forced_boot_with_its_risk() -> None:
     ]
     readings = dict(member_readings(listed, []))
     assert readings["server", "", "rabbitmq", "missing"] == (1.0, waiting.sentence)
+    assert readings["server", "", "rabbitmq.h2", "missing"][1] == f"RabbitMQ on h2 {SILENT}"
+
+
+def test_ports_behind_a_firewall_are_no_sign_that_a_host_runs() -> None:
+    hidden = members.of_ports(ETCD, dict.fromkeys(("h1", "h2", "h3"), False))
+    assert server_findings.waiting_broker([*installed(postgres="h1", rabbitmq="h1 h2 h3"), *hidden])
+
+
+def test_status_fails_while_the_leader_misses_an_etcd(control: Control) -> None:
+    etcd = Member(service=ETCD, host="h2", fault=SILENT, is_installed=True)
+    readings = dict(member_readings([*installed(postgres="", rabbitmq=""), etcd], []))
+    _, sentence = readings["server", "", etcd.name, "missing"]
+    missing = Alert(
+        rule="server-missing",
+        kind="server",
+        network="",
+        object=etcd.name,
+        severity="critical",
+        at=control.clock.now(),
+        value=1.0,
+        sentence=sentence,
+    )
+    term = control.store.scheduling.acquire("me", 60).term
+    control.store.alerts.change([missing], [], term=term)
+    expected = "etcd on h2 does not respond; on h2: systemctl start etcd"
+    assert any(problem.startswith(expected) for problem in status.read(control).problems)
+
+
+@pytest.mark.parametrize(
+    ("postgres", "rabbitmq", "is_reported"),
+    [("h2", "", False), ("h1 h2 h3", "h1 h2 h3", False), ("h2", "h2", True)],
+)
+def test_status_waits_longer_for_a_member_that_may_be_slow(
+    control: Control,
+    monkeypatch: pytest.MonkeyPatch,
+    postgres: str,
+    rabbitmq: str,
+    is_reported: bool,
+) -> None:
+    by_timeout = {
+        servers.QUICK: servers.Survey(members=(*installed(postgres=postgres, rabbitmq=rabbitmq),)),
+        servers.THOROUGH: servers.Survey(members=(*installed(postgres="", rabbitmq=""),)),
+    }
+    monkeypatch.setattr(servers, "survey", lambda *arguments: by_timeout[arguments[-1]])
+    assert any(SILENT in problem for problem in status.read(control).problems) == is_reported
 
 
 @pytest.mark.parametrize(("postgres", "rabbitmq"), [("", "h1 h2 h3"), ("h1", "h1 h2")])
