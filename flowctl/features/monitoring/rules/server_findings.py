@@ -40,6 +40,10 @@ _COPY_AGAIN = (
     "it copies the database again by itself. If this lasts, on a member: "
     "sudo patronictl -c /etc/patroni/config.yml reinit flowctl {}"
 )
+_REJOIN = (
+    "check the network between the members. If this lasts, on the one that "
+    "rabbitmqctl cluster_status shows apart from the other two: systemctl restart rabbitmq-server"
+)
 _REMEDIES = {
     WITHOUT_STANDBY: "start a standby",
     NOT_RECEIVING: "read its log; if it is too far behind, copy it again (patronictl reinit)",
@@ -98,6 +102,8 @@ def _remedy(member: Member, absent: set[str]) -> str:
         return _COPY_AGAIN.format(host)
     if member.fault in _REMEDIES or not member.is_installed:
         return _REMEDIES.get(member.fault, _REPAIR)
+    if member.service == RABBITMQ and member.fault != SILENT:
+        return _REJOIN
     unit = _UNITS[member.service]
     return f"on {host}: systemctl start {unit}; journalctl -u {unit} shows the cause"
 

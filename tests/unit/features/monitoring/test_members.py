@@ -91,6 +91,12 @@ def test_a_dead_member_is_a_problem_whose_remedy_fits_the_installation() -> None
     ]
 
 
+def test_a_node_that_is_cut_off_is_to_be_restarted() -> None:
+    node = Member(service=RABBITMQ, host="h2", fault="is cut off from h1", is_installed=True)
+    (finding,) = server_findings.of_members([node])
+    assert finding.remedy.endswith("systemctl restart rabbitmq-server")
+
+
 def test_status_and_an_alert_give_the_forced_boot_with_its_risk() -> None:
     listed = installed(postgres="h1", rabbitmq="h1 h2 h3")
     waiting, *others = server_findings.of_members(listed)
