@@ -44,7 +44,7 @@ _ALIASES = {
 
 
 def is_poll(message: Message, classes: Sequence[str], retry_after: float) -> bool:
-    """Return whether an attempt has ended with `Retry(after=...)` below a deadline."""
+    """Return whether an attempt has ended with `Retry(after=...)`, and has a deadline."""
     if not (retry_after and _RETRY in classes) or _FAIL in classes:
         return False
     pointer = read_pointer(message.canvas)

@@ -45,8 +45,8 @@ def lock(
     """Lock processors or apps: only you and administrators can change them until you unlock
     them.
 
-    Others cannot apply, update, scale, start, stop, pause, restart, purge or delete them. Calls and
-    messages are not affected. The lock of an app covers everything in it.
+    Others cannot apply, update, scale, start, stop, pause, restart, purge or delete them. Sends are
+    still accepted, and calls still run. The lock of an app covers everything in the app.
     """
     session = session_of(ctx)
     with session.control() as control:

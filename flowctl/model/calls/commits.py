@@ -60,7 +60,7 @@ class Finished(Struct, kw_only=True):
     canvas_failure: Failure | None = None
     """The failure of a step with its whole input, for the error plugs of its canvas."""
     is_poll: bool = False
-    """Whether the attempt has requested the next one below a deadline, which is no failure."""
+    """Whether the attempt is a poll: `Retry(after=...)` in a composition with a deadline."""
     reraises: bool = False
     """Whether it is a handler that has finished by raising the failure which it had received."""
     launch: Launch | None = None

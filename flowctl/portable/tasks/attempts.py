@@ -16,7 +16,7 @@ class Retry(Exception):
 
     `after` takes the forms of a `delay`, and replaces the backoff. The attempt counts towards
     `retry`, or towards 20 retries if that is not set; then the call fails. `retry.on` need not name
-    this exception. Below the deadline of a composition, an attempt with `after` is a poll: it does
+    this exception. In a composition with a deadline, an attempt with `after` is a poll: it does
     not count, and resets the count of errors and the backoff.
 
     >>> Retry(after="2m").retry_after, str(Retry("not paid yet"))
