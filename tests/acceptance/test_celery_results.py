@@ -271,7 +271,7 @@ def test_two_applications_in_one_process_keep_their_networks(apply: Callable[...
     part = left.signature(f"{MODULE}.add", (1, 2))
     with pytest.MonkeyPatch.context() as patch:  # as if only the other application had the task
         patch.setattr(
-            applications, "_with_task", lambda _all, task, _home: ["right"] if task else []
+            applications, "_networks_with_task", lambda _all, task, _home: ["right"] if task else []
         )
         with pytest.raises(Refused, match="cannot be part of a chord of left"):
             chord([part, part], left.signature(f"{MODULE}.total"), app=left).delay()

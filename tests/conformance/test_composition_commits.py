@@ -211,7 +211,7 @@ def test_a_cancelled_composition_is_not_deleted_before_its_steps_have_come_back(
 def commit_as_0_6_0(store: Store, monkeypatch: pytest.MonkeyPatch, outcome: Finished) -> None:
     """Record a step without checking whether another one is left."""
     with monkeypatch.context() as patch:
-        patch.setattr(Canvases, "_end", lambda *_: None)
+        patch.setattr(Canvases, "_end_finished_and_failed", lambda *_: None)
         commit(store, outcome)
 
 

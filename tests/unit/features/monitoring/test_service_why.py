@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import threading
-from datetime import timedelta
 
 import pytest
 
@@ -79,7 +78,7 @@ def test_scaling_up_is_not_advised_without_an_agent(
     waiting: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (agent,) = waiting.store.fleet.agents()
-    monkeypatch.setattr("flowctl.planning.findings._SILENCE", timedelta(seconds=-1))
+    monkeypatch.setattr("flowctl.planning.liveness._LATE", -agent.resources.heartbeat_interval - 1)
     found = remedies(waiting)
     assert not any("scale" in remedy for remedy in found.values())
     assert any(agent.name in text for text in found)
