@@ -130,7 +130,7 @@ def test_a_step_below_an_omitted_part_is_not_retried(
         assert entry.send("top").result() == []
     forget_positions(store)
     assert retry_checks.retriable(flow._control, flow.failures())[0] == []
-    with pytest.raises(Refused, match="has continued without it"):
+    with pytest.raises(Refused, match="that continued without it"):
         retry(flow, flow.failures())
 
 

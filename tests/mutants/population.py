@@ -95,7 +95,6 @@ SUBJECTS = {
         "flowctl/services/calls/reported_failures.py",
         "flowctl/services/calls/retry_checks.py",
         "flowctl/services/calls/retrying.py",
-        "flowctl/services/calls/sent_compositions.py",
         "flowctl/services/calls/unhandled_failures.py",
         "flowctl/services/queues/timers.py",
         "flowctl/state/calls/retried_calls.py",

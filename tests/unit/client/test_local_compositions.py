@@ -177,7 +177,7 @@ def test_a_step_inside_an_omitted_part_is_not_retried(flow, shop, tmp_path):
     assert shop.checkout.map(orders, on_failure="omit").call() == ["2: 4.5"]
     repair(flow, tmp_path)
     assert flow.results(shop.charge) == ["2: 4.5"]
-    with pytest.raises(Refused, match="has continued without it"):
+    with pytest.raises(Refused, match="that continued without it"):
         retrying.retry(flow._control, errors(flow), named=True)
 
 
