@@ -37,18 +37,23 @@ class Administrator:
         *words: str,
         program: Sequence[str] = ("flowctl",),
         folder: Path | None = None,
+        stdin: str = "",
         **env: str,
     ) -> subprocess.CompletedProcess[str]:
         """Run a command of flowctl, with further variables."""
         return self.site.run(
-            ADMIN, *program, *words, env=self.env | env, folder=folder or self.home
+            ADMIN, *program, *words, env=self.env | env, folder=folder or self.home, stdin=stdin
         )
 
     def run(
-        self, *words: str, program: Sequence[str] = ("flowctl",), folder: Path | None = None
+        self,
+        *words: str,
+        program: Sequence[str] = ("flowctl",),
+        folder: Path | None = None,
+        stdin: str = "",
     ) -> subprocess.CompletedProcess[str]:
         """Run a command that must succeed."""
-        done = self.attempt(*words, program=program, folder=folder)
+        done = self.attempt(*words, program=program, folder=folder, stdin=stdin)
         assert done.returncode == 0, f"{' '.join(words)}:\n{done.stdout}{done.stderr}"
         return done
 

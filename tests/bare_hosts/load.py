@@ -6,8 +6,9 @@ import shutil
 import subprocess
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from tests.bare_hosts import ledger_app
 from tests.bare_hosts.administrator import SERVERS_HOST, Administrator, show
@@ -35,6 +36,15 @@ SELECT max(pause) / 1e6 FROM (
 """
 
 
+class Tally(NamedTuple):
+    """The numbers of sends, of accepted sends without a result, and of tasks that ran again."""
+
+    accepted: int = 0
+    refused: int = 0
+    lost: int = 0
+    repeated: int = 0
+
+
 class Load:
     """The project of `ledger_app`, and all calls that were sent to it."""
 
@@ -52,6 +62,8 @@ class Load:
         self._destroyed_ledgers: list[str] = []
         self.database_host = SERVERS_HOST
         """The host on which the results are read; it may have a standby."""
+        self.tally = Tally()
+        """That of the latest `running`."""
 
     @contextmanager
     def running(
@@ -74,7 +86,7 @@ class Load:
                 stop.touch()
                 self._sender.wait(TIMEOUT)
         assert self._sender.returncode == 0
-        self._check(allows_refusals=allows_refusals, allows_repeats=allows_repeats)
+        self.check(allows_refusals=allows_refusals, allows_repeats=allows_repeats)
 
     def await_calls(self) -> None:
         """Wait until ten further calls have been accepted, and the last of them has a result."""
@@ -105,12 +117,11 @@ class Load:
         show(f"longest time without a result: {seconds:.0f} s")
         return seconds
 
-    def destroy(self, host: str) -> None:
-        """Remove a host that is off, and keep its ledger."""
+    def keep_ledger(self, host: str) -> None:
+        """Keep the ledger of a host that is off, and is about to leave."""
         copy = self._folder / "ledger"
         self._site.engine.run("cp", f"{host}:{LEDGER}", str(copy))
         self._destroyed_ledgers += self._latest(copy.read_text())
-        self._site.remove(host)
 
     def await_long_call(self, host: str) -> None:
         """Wait until a long call has just begun on a host."""
@@ -129,20 +140,25 @@ class Load:
     def _latest(self, ledger: str) -> list[str]:
         return [line for line in ledger.splitlines() if int(line.split()[1]) >= self._first]
 
-    def _check(self, *, allows_refusals: bool, allows_repeats: bool) -> None:
+    def check(self, *, allows_refusals: bool = False, allows_repeats: bool = False) -> None:
+        """Compare the sends of the latest `running` with the ledgers and the results."""
         accepted = self._accepted()
         refused = {
             number: error for number, (how, error) in self._sends().items() if how == "refused"
         }
-        until(lambda: set(accepted.values()) <= self._finished(), "all calls end", pause=2)
+        with suppress(AssertionError):  # they are counted as lost
+            until(lambda: set(accepted.values()) <= self._finished(), "all calls end", pause=2)
+        lost = set(accepted.values()) - self._finished()
         runs = Counter(line for host in self._site.hosts for line in self._runs_on(host))
         runs.update(self._destroyed_ledgers)
         repeated = sorted(line for line, count in runs.items() if count > 1)
         processes = len((self._folder / "processes").read_text())
+        self.tally = Tally(len(accepted), len(refused), len(lost), len(repeated))
         show(
             f"{len(accepted)} calls from {processes} processes: "
-            f"{len(refused)} refused, {len(repeated)} repeated"
+            f"{len(refused)} refused, {len(lost)} lost, {len(repeated)} repeated"
         )
+        assert lost == set()
         assert allows_refusals or refused == {}
         assert allows_repeats or repeated == []
         # A send that failed may have arrived.

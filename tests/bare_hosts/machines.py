@@ -12,6 +12,7 @@ import os
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 from typing import IO
@@ -121,6 +122,8 @@ class Site:
         """A folder that has the same path on the administrator's machine."""
         self.shared.mkdir()
         self.hosts: list[str] = []
+        self.silent_since: dict[str, float] = {}
+        """When each host was cut off or lost its power, in seconds since 1970."""
         # All podmans of a machine share the record of addresses, by the name of the network.
         self._network = self.engine.folder.name
         self.engine.run("import", "--quiet", str(downloads.system() / "root.tar"), _IMAGE)
@@ -155,12 +158,17 @@ class Site:
             known = f"{name},{self.address(name)} {host_key}"
             self.sh(ADMIN, 'echo "$1" >> ~/.ssh/known_hosts', known)
 
-    def power_on(self, name: str) -> None:
-        """Boot a host that is off, and wait until it accepts logins."""
-        self.engine.run("init", name)
-        _delegate_control_group(self.engine.run("inspect", "--format={{.State.Pid}}", name))
-        self.engine.run("start", name)
+    def power_on(self, *names: str) -> None:
+        """Boot hosts that are off, and wait until they accept logins."""
+        for name in names:
+            self.silent_since.pop(name, None)
+            self.engine.run("init", name)
+            _delegate_control_group(self.engine.run("inspect", "--format={{.State.Pid}}", name))
+        self.engine.run("start", *names)
+        for name in names:
+            self._await_logins(name)
 
+    def _await_logins(self, name: str) -> None:
         def accepts_logins() -> bool:
             done = self.run(name, "systemctl", "is-active", "ssh", "systemd-user-sessions")
             assert done.returncode != _NOT_RUNNING, self.engine.run("logs", name)
@@ -173,19 +181,25 @@ class Site:
         self.engine.run("kill", "--signal", "RTMIN+4", name)  # what `systemctl poweroff` does
         self.engine.run("wait", name, timeout=LONG)
 
-    def cut_power(self, name: str) -> None:
-        """End all processes of a host at once; its address then is silent."""
-        self.disconnect(name)  # or this machine's kernel would close its connections in order
-        self.engine.run("kill", name)
-        self.engine.run("wait", name)
+    def cut_power(self, *names: str) -> None:
+        """End all processes of hosts at once; their addresses then are silent."""
+        self.disconnect(*names)  # or this machine's kernel would close their connections in order
+        self.engine.run("kill", *names)
+        self.engine.run("wait", *names)
 
-    def disconnect(self, name: str) -> None:
-        """Let a host drop all packets from and to the other machines."""
-        self.sh(name, "ip link set eth0 down")
+    def disconnect(self, *names: str) -> None:
+        """Let hosts drop all packets from and to the other machines."""
+
+        def drop_link(name: str) -> None:
+            self.silent_since[name] = float(self.sh(name, "ip link set eth0 down; date +%s.%N"))
+
+        with ThreadPoolExecutor(len(names)) as pool:
+            list(pool.map(drop_link, names))
 
     def reconnect(self, name: str) -> None:
         """Undo `disconnect`."""
         self.sh(name, "ip link set eth0 up")
+        del self.silent_since[name]
 
     def reboot(self, name: str) -> None:
         """Shut a host down in order, and boot it again."""
@@ -200,6 +214,18 @@ class Site:
             self.engine.run("rm", "--force", *names)
         self.engine.run("rm", "--force", "--ignore", *names)
         self.hosts = [name for name in self.hosts if name not in names]
+
+    def set_aside(self, name: str) -> str:
+        """Move a host that is off to another address, and return the new name of its container.
+
+        The host keeps its own name and its disk, and `start` can make a namesake.
+        """
+        former = f"former-{name}"
+        self.engine.run("rename", name, former)
+        self.engine.run("network", "disconnect", self._network, former)
+        self.engine.run("network", "connect", "--ip", f"{self._subnet}.99", self._network, former)
+        self.hosts.remove(name)
+        return former
 
     def upgrade_system(self, name: str) -> list[str]:
         """Upgrade a host to the next Debian, reboot it, and return the packages that have failed."""

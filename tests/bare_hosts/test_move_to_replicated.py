@@ -5,12 +5,15 @@ from __future__ import annotations
 import json
 import shlex
 import signal
+from contextlib import closing
 
 from tests.bare_hosts.administrator import Administrator, manual, timed
+from tests.bare_hosts.chat import Chat
+from tests.bare_hosts.load import APP, Load
 from tests.bare_hosts.machines import ADMIN, Site
+from tests.bare_hosts.members import PAGE, SLOTS, await_health
 from tests.cluster import until
 
-PAGE = "replicated-servers.md"
 HOSTS = ("h1", "h2", "h3")
 RECIPE = """
 version: 1
@@ -33,6 +36,40 @@ def result_of(admin: Administrator, call: str) -> int:
     return int(admin.run("result", call, "--wait").stdout)
 
 
+def stop_and_back_up(admin: Administrator) -> None:
+    """Run the commands of the manual that precede the recovery."""
+    admin.run(*manual(PAGE, "flowctl agent stop")[1:])
+    until(lambda: {item["status"] for item in admin.listing("agents")} == {"stopped"}, "stop")
+    for beginning in ("ssh h3", "ssh h1"):
+        admin.site.sh(ADMIN, shlex.join(manual(PAGE, beginning)))
+
+
+def move_used_cluster(admin: Administrator, load: Load) -> None:
+    """Install one host of the servers, and move it to three; results and the channel stay."""
+    admin.run("host", "install", *HOSTS, "--servers", "h1", *SLOTS)
+    admin.run("apply", APP, "--wait", folder=load.project)
+    chat = Chat(admin)
+    chat.subscribe()
+    with load.running():
+        pass
+    with timed("from one host of the servers to three"):
+        stop_and_back_up(admin)
+        admin.run(*manual(PAGE, "flowctl host recover")[1:], "-y")
+    await_health(admin, HOSTS)
+    load.check()
+    admin.run("alerts", "test")
+    assert chat.lines("tests this channel")
+    with load.running():
+        admin.run("doctor")
+
+
+def test_a_used_cluster_moves_on_the_next_debian() -> None:
+    with closing(Site(is_next_release=True)) as site:
+        site.start(*HOSTS)
+        admin = Administrator(site)
+        move_used_cluster(admin, Load(admin))
+
+
 def test_the_servers_move_to_three_hosts_and_back(site: Site, admin: Administrator) -> None:
     site.start(*HOSTS)
     admin.run("host", "install", *HOSTS, "--servers", "h1")
@@ -44,10 +81,7 @@ def test_the_servers_move_to_three_hosts_and_back(site: Site, admin: Administrat
     refused = admin.attempt("host", "install", *HOSTS, "--servers", *HOSTS)
     assert "only a recovery moves their data" in refused.stderr
 
-    admin.run(*manual(PAGE, "flowctl agent stop")[1:])
-    until(lambda: {item["status"] for item in admin.listing("agents")} == {"stopped"}, "stop")
-    for beginning in ("ssh h3", "ssh h1"):
-        site.sh(ADMIN, shlex.join(manual(PAGE, beginning)))
+    stop_and_back_up(admin)
     recover = (*manual(PAGE, "flowctl host recover")[1:], "-y")
     with timed("from one host of the servers to three, with an interruption"):
         killed = admin.attempt(*recover, FLOWCTL_FAILPOINT="servers.started:kill")

@@ -8,22 +8,11 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.bare_hosts.administrator import Administrator
-from tests.bare_hosts.machines import ADMIN, LONG, Site
+from tests.bare_hosts.chat import Chat
+from tests.bare_hosts.machines import LONG, Site
 from tests.cluster import until
 
 INSTALL = ("host", "install", "h1", "--servers", "h1")
-CHAT = """
-import http.server, sys
-
-class Chat(http.server.BaseHTTPRequestHandler):
-    def do_POST(self):
-        with open(sys.argv[2], "ab") as file:
-            file.write(self.rfile.read(int(self.headers["Content-Length"])) + b"\\n")
-        self.send_response(200)
-        self.end_headers()
-
-http.server.HTTPServer((sys.argv[1], 8000), Chat).serve_forever()
-"""
 
 
 @pytest.fixture(scope="module")
@@ -58,24 +47,14 @@ def test_plan_and_doctor_warn_of_the_next_debian(
 
 @pytest.mark.usefixtures("installations")
 def test_a_restarted_scheduler_reports_the_database(site: Site, admin: Administrator) -> None:
-    def enter(*words: str, stdin: str) -> None:
-        done = site.run(ADMIN, "flowctl", *words, env=admin.env, stdin=stdin)
-        assert done.returncode == 0, done.stderr
-
-    def await_post(words: str) -> None:
-        until(lambda: words in posts.read_text(), f"the chat got {words}", timeout=LONG, pause=1)
-
-    posts = site.shared / "posts"
-    posts.touch()
-    address = site.address(ADMIN)
-    site.engine.run("exec", "--detach", ADMIN, "python3", "-c", CHAT, address, str(posts))
-    enter("alerts", "set", "-", stdin='[database-down]\nabove = "10s"')
-    enter("alerts", "set-channel", "chat", stdin=f"slack+http://{address}:8000/hook")
+    chat = Chat(admin)
+    admin.run("alerts", "set", "-", stdin='[database-down]\nabove = "10s"')
+    chat.subscribe()
     admin.run("alerts", "test", "chat")
     remembered = ("grep", "-q", "chat", "/var/lib/flowctl/data/alerts-h1.json")
     until(lambda: site.run("h1", *remembered).returncode == 0, "the channel is stored", pause=1)
     site.sh("h1", "systemctl stop postgresql; systemctl restart flowctl-schedulerd")
-    await_post("database-down began")
+    chat.await_line("database-down began", timeout=LONG)
     site.sh("h1", "systemctl start postgresql")
-    await_post("database-down ended")
-    assert posts.read_text().count("BEGAN critical database-down") == 1
+    chat.await_line("database-down ended", timeout=LONG)
+    assert len(chat.lines("BEGAN critical database-down")) == 1

@@ -12,12 +12,14 @@ import shlex
 import shutil
 import signal
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
 
 from tests.bare_hosts import downloads
 from tests.bare_hosts.administrator import Administrator, timed
+from tests.bare_hosts.chat import Chat
 from tests.bare_hosts.machines import ADMIN, Site
 from tests.cluster import until
 from tests.command import ROOT
@@ -32,16 +34,6 @@ processors:
     source: {code: "import os\\ndef pay(order): print('paid'); return f'{order} ' + os.environ['KEY'][::-1]"}
     env: {KEY: {secret: key}}
     sockets: {pay: pay}
-"""
-_CHAT = """
-import http.server, sys
-class Handler(http.server.BaseHTTPRequestHandler):
-    def do_POST(self):
-        with open(sys.argv[2], "ab") as chat:
-            chat.write(self.rfile.read(int(self.headers["Content-Length"])) + b"\\n")
-        self.send_response(200)
-        self.end_headers()
-http.server.HTTPServer((sys.argv[1], 8000), Handler).serve_forever()
 """
 _COLLEAGUE = "h3"
 """The machine of the colleague and of a sender; it has none of the administrator's files."""
@@ -76,14 +68,8 @@ def make_cluster(site: Site, admin: Administrator) -> None:
     assert f"keep a copy of {recovery_keys(admin)} away from the hosts" in plan
     (admin.home / "shop.yaml").write_text(RECIPE)
     admin.run("apply", "shop.yaml")
-    chat = ("python", "-c", _CHAT, site.address(ADMIN), str(site.shared / "chat"))
-    site.engine.run("exec", "--detach", ADMIN, *chat)
-    for value, command in (
-        (SECRET, ("secret", "set", "shop/key")),
-        (f"slack+http://{site.address(ADMIN)}:8000/x", ("alerts", "set-channel", "chat")),
-    ):
-        done = site.run(ADMIN, "flowctl", *command, env=admin.env, stdin=value)
-        assert done.returncode == 0, done.stderr
+    admin.run("secret", "set", "shop/key", stdin=SECRET)
+    Chat(admin).subscribe()
     admin.run("host", "passwd", "-y")  # the first passwords are not the ones to restore
     admin.run("user", "add", "ana", "--role", "operator", "--network", "shop", "--out", "ana.toml")
     site.sh(_COLLEAGUE, "useradd --create-home ana")
@@ -134,10 +120,9 @@ def check_cluster(site: Site, admin: Administrator, hosts: list[str], servers: s
     assert json.loads(as_colleague(site, "flowctl call pay.pay 1")) == f"1 {SECRET[::-1]}"
     urls = "FLOWCTL_STATE=@/root/flowctl.state FLOWCTL_BROKER=@/root/flowctl.broker"
     assert json.loads(site.sh(_COLLEAGUE, f"{urls} flowctl call shop/pay.pay 2")).startswith("2 ")
-    chat = site.shared / "chat"
-    chat.write_text("")
+    began = time.time()
     admin.run("alerts", "test")
-    assert "test" in chat.read_text().lower()
+    assert Chat(admin).lines("tests this channel", since=began)
     status = json.loads(admin.run("status", "-o", "json").stdout)
     assert status["backup"]["host"] == "h3"
     assert not [note for note in status["notes"] if "backup" in note]

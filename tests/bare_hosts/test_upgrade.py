@@ -1,14 +1,20 @@
-"""Three hosts that the previous release installed are upgraded under load, with one command."""
+"""Hosts and members that the previous release installed are upgraded under load, with one command."""
 
 from __future__ import annotations
 
 import tomllib
+from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
+
+import pytest
+import yaml
 
 from flowctl import __version__
 from tests.bare_hosts.administrator import SERVERS_HOST, Administrator, timed
 from tests.bare_hosts.load import APP, EXECUTORS, Load
 from tests.bare_hosts.machines import ADMIN, Site
+from tests.bare_hosts.members import MEMBERS, PATRONICTL, SLOTS, await_health
 from tests.previous_release import PREVIOUS, PreviousRelease
 
 HOSTS = ("h1", "h2", "h3")
@@ -23,6 +29,18 @@ servers = hosts.install(hosts.plan([]))
 Path("{AUTHORITY}").write_text(servers.authority)
 print(*servers.urls("{AUTHORITY}"))
 """
+_SERVER_PIDS = "systemctl show --value -p MainPID etcd patroni rabbitmq-server"
+
+
+@pytest.fixture
+def site() -> Iterator[Site]:
+    with closing(Site()) as made:
+        yield made
+
+
+@pytest.fixture
+def admin(site: Site) -> Administrator:
+    return Administrator(site)
 
 
 def install_servers(site: Site) -> dict[str, str]:
@@ -48,17 +66,8 @@ def previous_flowctl(folder: Path) -> list[str]:
     return [*release.python, "-m", "flowctl"]
 
 
-def test_one_command_upgrades_a_cluster_under_load(site: Site, admin: Administrator) -> None:
-    site.start(*HOSTS)
-    admin.env |= install_servers(site)
-    old = previous_flowctl(site.shared / "previous")
-    admin.run("db", "migrate", program=old)
-    logins = [f"root@{host}" for host in HOSTS]
-    admin.run("host", "install", *logins, "--slots", "4", "--scheduler", program=old)
-    load = Load(admin)
-    admin.run("apply", APP, "--wait", program=old, folder=load.project)
-    assert PREVIOUS.version in site.sh("h2", "/opt/flowctl/current/bin/flowctl --version")
-
+def upgrade_under_load(admin: Administrator, load: Load) -> None:
+    """Upgrade, and check that each call ran once and that all processes have this release."""
     with load.running():
         with timed(f"upgrade from {PREVIOUS.version}"):
             admin.run("host", "upgrade", "-y")
@@ -70,5 +79,45 @@ def test_one_command_upgrades_a_cluster_under_load(site: Site, admin: Administra
         assert {kind: set(found) for kind, found in releases.items()} == {
             kind: {__version__} for kind in releases
         }
-        assert len(releases["agents"]) == len(releases["schedulers"]) == len(HOSTS)
+        assert len(releases["agents"]) == len(HOSTS)
         admin.await_balance(HOSTS, EXECUTORS)
+    load.longest_pause()
+
+
+def test_one_command_upgrades_a_cluster_under_load(site: Site, admin: Administrator) -> None:
+    site.start(*HOSTS)
+    admin.env |= install_servers(site)
+    old = previous_flowctl(site.shared / "previous")
+    admin.run("db", "migrate", program=old)
+    logins = [f"root@{host}" for host in HOSTS]
+    admin.run("host", "install", *logins, "--slots", "4", "--scheduler", program=old)
+    load = Load(admin)
+    admin.run("apply", APP, "--wait", program=old, folder=load.project)
+    assert PREVIOUS.version in site.sh("h2", "/opt/flowctl/current/bin/flowctl --version")
+    upgrade_under_load(admin, load)
+    assert len(admin.listing("schedulers")) == len(HOSTS)
+
+
+def test_one_command_upgrades_members_and_their_settings(site: Site, admin: Administrator) -> None:
+    site.start(*MEMBERS)
+    old = previous_flowctl(site.shared / "previous")
+    admin.run("host", "install", *MEMBERS, "--servers", *MEMBERS, *SLOTS, program=old)
+    load = Load(admin)
+    admin.run("apply", APP, "--wait", program=old, folder=load.project)
+    upgrade_members(admin, load)
+
+
+def upgrade_members(admin: Administrator, load: Load) -> None:
+    """Upgrade; the members then have the settings of a new cluster, and keep those of the user."""
+    site = admin.site
+    site.sh("h1", f"{PATRONICTL} edit-config --force --pg work_mem=7MB")
+    pids = [site.sh(host, _SERVER_PIDS) for host in MEMBERS]
+    upgrade_under_load(admin, load)
+    shared = yaml.safe_load(site.sh("h1", f"{PATRONICTL} show-config"))
+    assert shared["maximum_lag_on_failover"] > 1 << 40
+    assert shared["postgresql"]["parameters"]["work_mem"] == "7MB"
+    for host in MEMBERS:
+        site.sh(host, "systemctl is-active flowctl-standby.timer")
+    assert [site.sh(host, _SERVER_PIDS) for host in MEMBERS] == pids
+    await_health(admin, MEMBERS)
+    assert "plan:" not in admin.run("host", "install", "@all", "--servers", *MEMBERS).stderr
