@@ -11,7 +11,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from agentd.execution.identity import Identity
-from agentd.worker.executors.executor_setup import _shared_import
+from agentd.worker.executors.executor_setup import _shared_import_path
 from agentd.worker.executors.process import ProcessOptions
 from flowctl.model.networks.flow import Original, Source, SourceKind
 from tests.agent_transcript import make_assignment
@@ -32,7 +32,7 @@ def path_of(network: str = "shop", options: dict[str, Any] | None = None, **keys
         worker=spec.name, deployment=spec.name, network=network, agent="a1",
         python=sys.executable, status=f"/run/workers/{spec.name}.status", token=spec.name,
     )  # fmt: skip
-    return _shared_import(spec, identity, ProcessOptions(sys.executable, **options or {}))
+    return _shared_import_path(spec, identity, ProcessOptions(sys.executable, **options or {}))
 
 
 def test_only_processors_with_the_same_code_variables_and_queues_share_an_import() -> None:
