@@ -2,6 +2,7 @@
 
 import ast
 import re
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -50,6 +51,23 @@ def complaints(source: str) -> list[str]:
         for word in re.findall(r"[A-Z]+(?![a-z])|[A-Z]?[a-z]+", name)
         if word.lower() in AVOIDED
     ]
+
+
+def defined_terms(source: str) -> set[str]:
+    """Return the terms that docstrings define, which stand in italics."""
+    texts = " ".join(re.findall(r'"""(.*?)"""', source, re.DOTALL))
+    return set(re.findall(r"(?<![\w*`])\*([a-z][a-z -]*[a-z])\*(?![\w*])", texts))
+
+
+@pytest.mark.slow
+def test_no_term_is_defined_twice() -> None:
+    assert defined_terms('"""A *claim* is `*args*`."""') == {"claim"}
+    glossary = (ROOT / "docs" / "architecture.md").read_text().partition("\n## Glossary")[2]
+    terms = re.findall(r"^\| ([a-z ]+) \|", glossary.partition("\n## ")[0], re.MULTILINE)[1:]
+    for package in ("flowctl", "agentd", "schedulerd"):
+        for file in (ROOT / package).rglob("*.py"):
+            terms += defined_terms(file.read_text())
+    assert [term for term, count in Counter(terms).items() if count > 1] == []
 
 
 def test_avoided_words_are_found_as_whole_words_of_a_name() -> None:
