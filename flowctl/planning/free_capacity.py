@@ -126,7 +126,7 @@ class FreeCapacity:
     def best_hosts(self, spec: ProcessorSpec, executors: int, *, packs: bool) -> tuple[Host, ...]:
         """Return only those `hosts` that a built-in strategy can choose for so many executors.
 
-        `take` must follow. So planning does not take a time of processors times agents.
+        `take` must follow. Otherwise the time of planning would grow with processors times agents.
         """
         key = (packs, constraint_of(spec), spec.resources)
         if (queue := self._queues.get(key)) is None:

@@ -5,7 +5,7 @@ Outcomes are passed to `ExecutorCallbacks`; nothing is recorded or acknowledged 
 From the mean duration of calls (`pace`), `intake/prefetch.py` derives the prefetch, the calls per
 executor (`ahead`), the calls that one executor gets before the next is used (`packed`), and how
 long outcomes wait to share a commit (`linger`). `pool.limit` is 0 unless executors run many calls
-at once; only then is `suspects.py` used.
+at once. After the crash of such an executor, the calls wait in `pool.suspects` to run again.
 """
 
 from __future__ import annotations
@@ -131,7 +131,7 @@ class ExecutorManager:
         ]
 
     def calls(self) -> list[ActiveCall]:
-        """Return the calls that run, or are queued in executors."""
+        """Return the calls that run, are queued in executors, or will run again after a crash."""
         held = [call for executor in self.pool.busy_executors() for call in executor.calls]
         return [*held, *self.pool.suspects]
 
@@ -223,7 +223,7 @@ class ExecutorManager:
     def cancel(
         self, matches: Callable[[Message], bool], outcome: MakeOutcome = from_cancellation
     ) -> None:
-        """Interrupt the running calls that match, and return those that have not started."""
+        """Interrupt the running calls that match; hand back to the worker those not yet started."""
         for executor in self.pool.busy_executors():
             executor.cancel(matches, outcome)
             self.pool.flush(executor)
@@ -354,13 +354,13 @@ class ExecutorManager:
         process = executor.process
         process.finish_output()
         status = self.pool.remove_dead(executor)
-        held = list(executor.calls)
+        calls_before_exit = list(executor.calls)
         executor.handle_exit(status)
         self.pool.record_memory_repeats(process, self._clock.monotonic())
         if executor.calls:
             self.pool.suspects.divide(list(executor.calls))
-        elif len(held) == 1 and executor.capacity > 1:
-            self.pool.suspects.remember(held[0])
+        elif len(calls_before_exit) == 1 and executor.capacity > 1:
+            self.pool.suspects.remember(calls_before_exit[0])
         if process.phase is Phase.STARTING:
             self._report_start_failure(self._exit_reason(process, status))
         self._adjust_pool()

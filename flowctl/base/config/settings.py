@@ -307,29 +307,29 @@ class _Sources(Struct, frozen=True):
     project: Layer
     line: Layer
     context: Context | None
-    chooser: str
+    selected_by: str
     """What selected the context: `line`, `environment`, `project` or `file`."""
-    chosen: str
-    """The same for messages."""
+    selection_origin: str
+    """The flag, variable or file that selected the context, for messages."""
     home: Layer
     """The configuration file in the home of the context."""
     paths: Paths
 
-    def of_context(self, chooser: str) -> Iterator[Layer]:
-        """Yield the values of the context if `chooser` selected it."""
-        if self.context is not None and chooser == self.chooser:
+    def context_layers_if(self, selected_by: str) -> Iterator[Layer]:
+        """Yield the values of the context if that source has selected the context."""
+        if self.context is not None and selected_by == self.selected_by:
             yield self.context.values(), f"context {self.context.name}"
             yield self.home
 
     def layers(self) -> Iterator[Layer]:
         """Yield all values, lowest precedence first."""
         yield self.file
-        yield from self.of_context("file")
-        yield from self.of_context("project")
+        yield from self.context_layers_if("file")
+        yield from self.context_layers_if("project")
         yield self.project
         for name, path in find_credentials(self.environ):
             yield {name: f"@{path}"}, f"credential {path.name}"
-        yield from self.of_context("environment")
+        yield from self.context_layers_if("environment")
         if self.environ.get("FLOWCTL_SSH"):
             _check_only_ssh(
                 [name for name in SERVERS if self.environ.get(f"FLOWCTL_{name.upper()}")]
@@ -338,7 +338,7 @@ class _Sources(Struct, frozen=True):
             variable = f"FLOWCTL_{name.upper()}"
             if self.environ.get(variable):
                 yield {name: self.environ[variable]}, f"environment {variable}"
-        yield from self.of_context("line")
+        yield from self.context_layers_if("line")
         yield self.line
 
 
@@ -356,34 +356,38 @@ def _read_sources(environ: Mapping[str, str], overrides: Mapping[str, str], give
         ("project", project.get("context"), str(project_file)),
         ("file", document.get("context"), str(user_paths.config)),
     )
-    chooser, name, chosen = next((choice for choice in choices if choice[1]), ("", "", "default"))
-    name = _from_file("context", str(name).strip(), chosen)
-    context = find(contexts_in(document, user_paths.config), name, chosen)
+    selected_by, name, selection_origin = next(
+        (choice for choice in choices if choice[1]), ("", "", "default")
+    )
+    name = _from_file("context", str(name).strip(), selection_origin)
+    context = find(contexts_in(document, user_paths.config), name, selection_origin)
     home = Path(context.home) if context and context.home else None
     # `--context` also overrides the variables that move single folders, such as FLOWCTL_DATA.
-    kept = {} if chooser == "line" else environ
-    moved = find_paths({**kept, "FLOWCTL_HOME": str(home)}) if home else user_paths
-    beside = _plain(_read_file(home / "config.toml")) if home and context else {}
+    path_variables = {} if selected_by == "line" else environ
+    context_paths = (
+        find_paths({**path_variables, "FLOWCTL_HOME": str(home)}) if home else user_paths
+    )
+    home_settings = _settings_as_text(_read_file(home / "config.toml")) if home and context else {}
     from_context = context.values() if context else {}
     return _Sources(
         environ=environ,
-        file=(_plain(document), str(user_paths.config)),
-        project=(_plain(project), str(project_file)),
+        file=(_settings_as_text(document), str(user_paths.config)),
+        project=(_settings_as_text(project), str(project_file)),
         line=({name: overrides[name] for name in DEFAULTS if overrides.get(name)}, given),
         context=context,
-        chooser=chooser,
-        chosen=chosen,
+        selected_by=selected_by,
+        selection_origin=selection_origin,
         home=(
-            {k: v for k, v in beside.items() if not from_context.get(k)},
+            {k: v for k, v in home_settings.items() if not from_context.get(k)},
             f"context {name}, {home}/config.toml",
         ),
-        paths=replace(moved, config=user_paths.config),
+        paths=replace(context_paths, config=user_paths.config),
     )
 
 
 def _context_name(sources: _Sources) -> str:
     of_client = sources.environ.get(CLIENT_CONTEXT, DEFAULT)
-    if of_client != DEFAULT and sources.chooser != "line":
+    if of_client != DEFAULT and sources.selected_by != "line":
         return of_client
     return sources.context.name if sources.context else DEFAULT
 
@@ -410,7 +414,7 @@ def _gather(sources: _Sources) -> tuple[dict[str, str], dict[str, str]]:
     for name in DEFAULTS:
         if name != "secret_keys":  # it names a file in both forms
             values[name] = _from_file(name, values[name], origin[name])
-    origin["context"] = sources.chosen
+    origin["context"] = sources.selection_origin
     return values, origin
 
 
@@ -419,7 +423,9 @@ def _refuse_empty_ssh(sources: _Sources) -> None:
 
     `Settings.environment` empties the variable for children, and names their cluster.
     """
-    is_named = sources.chooser in ("line", "environment") or sources.environ.get("FLOWCTL_STATE")
+    is_named = sources.selected_by in ("line", "environment") or sources.environ.get(
+        "FLOWCTL_STATE"
+    )
     if sources.environ.get("FLOWCTL_SSH") == "" and not (is_named or sources.line[0].get("state")):
         raise Misconfigured(
             "FLOWCTL_SSH is empty", remedy="set it to USER@HOST, or unset it to work without SSH"
@@ -457,7 +463,7 @@ def _read_file(config: Path) -> Mapping[str, Any]:
     return document
 
 
-def _plain(document: Mapping[str, Any]) -> dict[str, str]:
+def _settings_as_text(document: Mapping[str, Any]) -> dict[str, str]:
     return {name: _text(name, value) for name, value in document.items() if name in DEFAULTS}
 
 

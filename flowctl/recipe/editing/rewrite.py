@@ -186,7 +186,7 @@ class _Lines:
 def _is_block(entry: KeyValue) -> bool:
     """Return whether a value has each part in a separate line below its key.
 
-    No value in brackets that flowctl writes does.
+    That is false for the `[...]` and `{...}` values that flowctl writes.
     """
     parts = (
         entry.value.items

@@ -94,31 +94,39 @@ class Discovery:
             Refused: it has to run in its directory, which the hosts of the cluster lack.
         """
         source = spec.source
-        given = _given_variables(spec)
-        shell = [name for name in shell_variables.own(os.environ) if name not in given]
-        environ = _inherited_by_import(shell if spec.env_file else ()) | given
-        report = probe(source, environ, spec.interpreter)
+        recipe_values = _recipe_variables(spec)
+        shell_names = [
+            name for name in shell_variables.own(os.environ) if name not in recipe_values
+        ]
+        import_environ = _environ_for_import(shell_names if spec.env_file else ()) | recipe_values
+        report = probe(source, import_environ, spec.interpreter)
         self.notes += map(printable, report.description.notes)
         root = Path(source.project or source.path).resolve()
         uploaded = _files(str(root), source.exclude)
         self.network = self._network(source, report.description)
         hosts = self._hosts_of(self.network.name) if self._hosts_of else None
         copy = CopyDifferences(root, report, uploaded)
-        is_in_place = self._choose(spec, report, copy, hosts) if hosts else not source.project
+        is_in_place = (
+            self._runs_in_place(spec, report, copy, hosts) if hosts else not source.project
+        )
         keys = _in_place(spec, report, hosts) if is_in_place else self._for_copy(spec, report, copy)
         looked_up = {*report.variables, *variable_scan.mentioned_variables(str(root), uploaded)}
         if not (spec.env_file or self._is_private):
-            self.unset |= looked_up - environ.keys()
+            self.unset |= looked_up - import_environ.keys()
         if is_in_place and hosts and hosts.is_like_shell:
             keys["env"] = shell_variables.of_session(os.environ, report.interpreter) | keys["env"]
-            passed = self._inherited(spec, shell, looked_up, hosts)
+            names_for_tasks = self._whole_shell(spec, shell_names, looked_up, hosts)
         else:
-            passed = self._passed(spec, shell, looked_up)
+            names_for_tasks = self._used_shell_variables(spec, shell_names, looked_up)
         if self.warns and not is_in_place:
-            of_tasks = {name: environ[name] for name in passed} | given
-            self.warnings += _try_copy(spec, HomeImport(report, environ), copy, shell, of_tasks)
-        if passed:
-            keys.setdefault("env_file", []).append({"shell": passed, "secret": SHELL_SECRET})
+            task_environ = {name: import_environ[name] for name in names_for_tasks} | recipe_values
+            self.warnings += _try_copy(
+                spec, HomeImport(report, import_environ), copy, shell_names, task_environ
+            )
+        if names_for_tasks:
+            keys.setdefault("env_file", []).append(
+                {"shell": names_for_tasks, "secret": SHELL_SECRET}
+            )
         self.warnings[:0] = map(
             printable, [*_import_warnings(report), *report.description.warnings]
         )
@@ -205,7 +213,7 @@ class Discovery:
         completed = from_values(values, source=f"network {spec.name}", discover=find)
         return replace(completed, comments=spec.comments)
 
-    def _choose(
+    def _runs_in_place(
         self, spec: ProcessorSpec, report: Report, copy: CopyDifferences, hosts: Hosts
     ) -> bool:
         """Return whether an application without a recipe runs in its directory, and report it."""
@@ -229,7 +237,7 @@ class Discovery:
             self.warnings.append(_in_place_sentence(source, report, hosts, reason))
         return True
 
-    def _inherited(
+    def _whole_shell(
         self, spec: ProcessorSpec, shell: list[str], looked_up: set[str], hosts: Hosts
     ) -> list[str]:
         """Return the variables of the shell for tasks that run like Celery's workers: all."""
@@ -240,7 +248,7 @@ class Discovery:
                 "and apply again"
             )
         if not (may_store or self._is_private):
-            return self._passed(spec, shell, looked_up)
+            return self._used_shell_variables(spec, shell, looked_up)
         files = hosts.applied.env_file if hosts.applied else ()
         if lost := [name for file in files for name in file.shell if name not in os.environ]:
             self.warnings.append(f"the tasks lose {first_of(lost, 20)}, which this shell lacks")
@@ -254,7 +262,9 @@ class Discovery:
             )
         return inherited
 
-    def _passed(self, spec: ProcessorSpec, shell: list[str], looked_up: set[str]) -> list[str]:
+    def _used_shell_variables(
+        self, spec: ProcessorSpec, shell: list[str], looked_up: set[str]
+    ) -> list[str]:
         """Return and report the shell's variables that an application uses and its tasks get."""
         used = shell_variables.used(shell, looked_up)
         if not spec.env_file:
@@ -344,7 +354,7 @@ def _in_place(spec: ProcessorSpec, report: Report, hosts: Hosts | None) -> dict[
 def _own_packages(folder: Path, report: Report) -> set[str]:
     """Return the subfolders with imported modules.
 
-    Many folders of data would end the search before them.
+    They are watched by name, because the search for files can reach its limit in folders of data.
     """
     top = os.path.join(folder.resolve(), "")  # noqa: PTH118
     inner = (file.removeprefix(top) for file in report.modules if file.startswith(top))
@@ -437,7 +447,7 @@ def _as_at_home(spec: ProcessorSpec, first: HomeImport, shell: list[str]) -> Hom
     others = tuple(file for file in spec.env_file if os.path.realpath(file.path) not in opened)
     if others == spec.env_file:
         return first
-    environ = _inherited_by_import(shell) | _given_variables(replace(spec, env_file=others))
+    environ = _environ_for_import(shell) | _recipe_variables(replace(spec, env_file=others))
     for _ in range(_MOST_HOME_IMPORTS):
         report = report_of(spec.source, environ, first.report.interpreter)
         if not report.failure:
@@ -449,7 +459,7 @@ def _as_at_home(spec: ProcessorSpec, first: HomeImport, shell: list[str]) -> Hom
     return first  # it runs only with the variables of the recipe, as its tasks will
 
 
-def _inherited_by_import(hidden: Collection[str]) -> dict[str, str]:
+def _environ_for_import(hidden: Collection[str]) -> dict[str, str]:
     return {
         name: value
         for name, value in os.environ.items()
@@ -470,7 +480,7 @@ def _import_warnings(report: Report) -> list[str]:
     return texts
 
 
-def _given_variables(spec: ProcessorSpec) -> dict[str, str]:
+def _recipe_variables(spec: ProcessorSpec) -> dict[str, str]:
     """Return the variables of a recipe that are known here; secrets come from the shell."""
     values: dict[str, str] = {}
     for file in spec.env_file:

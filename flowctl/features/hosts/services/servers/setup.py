@@ -1,6 +1,6 @@
 """The steps on one host of the servers, and the installation of servers that are not replicated.
 
-Their configuration is written only until the first run is complete.
+Only the first installation writes the configuration of the servers.
 """
 
 from __future__ import annotations
@@ -54,16 +54,16 @@ def examine(shell: Shell) -> ServersFacts:
     return read_facts(shell.run(["sh", "-c", scripts.FACTS]))
 
 
-def bring_up(shell: Shell, planned: ServersPlan, kept: ServersSecrets) -> None:
+def bring_up(shell: Shell, planned: ServersPlan, stored_secrets: ServersSecrets) -> None:
     """Carry out the plan for the only host of the servers.
 
     Raises:
         Refused: a step failed; another run continues there.
     """
     if planned.is_new:
-        _set_up(shell, planned, kept)
+        _set_up(shell, planned, stored_secrets)
     else:
-        _maintain(shell, planned, kept)
+        _maintain(shell, planned, stored_secrets)
 
 
 def record(shell: Shell, planned: ServersPlan) -> None:
@@ -72,19 +72,19 @@ def record(shell: Shell, planned: ServersPlan) -> None:
     run(shell, scripts.RECORD, *earlier, planned.name)
 
 
-def keep_secrets(shell: Shell, kept: ServersSecrets) -> None:
+def keep_secrets(shell: Shell, stored_secrets: ServersSecrets) -> None:
     """Store secrets on a host that has none."""
-    run(shell, scripts.KEEP_SECRETS, stdin=msgspec.json.encode(kept).decode())
+    run(shell, scripts.KEEP_SECRETS, stdin=msgspec.json.encode(stored_secrets).decode())
 
 
-def replace_secrets(shell: Shell, kept: ServersSecrets) -> None:
+def replace_secrets(shell: Shell, stored_secrets: ServersSecrets) -> None:
     """Store secrets with a new key of the authority."""
-    run(shell, scripts.REPLACE_SECRETS, stdin=msgspec.json.encode(kept).decode())
+    run(shell, scripts.REPLACE_SECRETS, stdin=msgspec.json.encode(stored_secrets).decode())
 
 
-def begin_recovery(shell: Shell, backup: str, kept: ServersSecrets) -> None:
+def begin_recovery(shell: Shell, backup: str, stored_secrets: ServersSecrets) -> None:
     """Move earlier servers aside, and store the secrets of the new ones."""
-    run(shell, scripts.BEGIN_RECOVERY, backup, stdin=msgspec.json.encode(kept).decode())
+    run(shell, scripts.BEGIN_RECOVERY, backup, stdin=msgspec.json.encode(stored_secrets).decode())
 
 
 def end_recovery(shell: Shell) -> None:
@@ -104,7 +104,7 @@ def write_files(shell: Shell, files: Mapping[str, str]) -> None:
 
 
 def install_packages(shell: Shell, files: Mapping[str, str], packages: str) -> None:
-    """Write files, by path, and then install the packages in a list with spaces."""
+    """Write files, by path, and then install `packages`, which are separated by spaces."""
     write_files(shell, files)
     shell.run(["sh", "-ec", scripts.INSTALL_PACKAGES, "sh", *packages.split()], timeout=2 * LONG)
 
@@ -114,12 +114,12 @@ def write_private(shell: Shell, path: str, group: str, text: str) -> None:
     run(shell, scripts.WRITE_FILE, path, f"root:{group}", "640", stdin=text)
 
 
-def create_database(shell: Shell, kept: ServersSecrets) -> None:
+def create_database(shell: Shell, stored_secrets: ServersSecrets) -> None:
     """Create the owner and the database, unless Postgres has them."""
-    run(shell, scripts.CREATE_DATABASE, stdin=f"{kept.state_password}\n" * 2)
+    run(shell, scripts.CREATE_DATABASE, stdin=f"{stored_secrets.state_password}\n" * 2)
 
 
-def _set_up(shell: Shell, planned: ServersPlan, kept: ServersSecrets) -> None:
+def _set_up(shell: Shell, planned: ServersPlan, stored_secrets: ServersSecrets) -> None:
     shell.report("installing the packages of Postgres and RabbitMQ")
     install_packages(shell, configuration.BEFORE_PACKAGES, "postgresql rabbitmq-server")
     failpoints.reach("servers.packages")
@@ -127,28 +127,34 @@ def _set_up(shell: Shell, planned: ServersPlan, kept: ServersSecrets) -> None:
     shell.report("configuring the servers for TLS")
     settings = configuration.postgres_settings(planned.facts.memory)
     run(shell, scripts.CREATE_POSTGRES, settings, configuration.POSTGRES_ACCESS)
-    _put_certificate(shell, planned, kept)
-    settings = configuration.rabbitmq_settings(kept.broker_password, planned.facts.addresses)
+    _put_certificate(shell, planned, stored_secrets)
+    settings = configuration.rabbitmq_settings(
+        stored_secrets.broker_password, planned.facts.addresses
+    )
     write_private(shell, configuration.RABBITMQ_FILE, "rabbitmq", settings)
 
     shell.report("starting Postgres and RabbitMQ")
     run(shell, scripts.START)
-    create_database(shell, kept)
+    create_database(shell, stored_secrets)
     failpoints.reach("servers.started")
 
 
-def _maintain(shell: Shell, planned: ServersPlan, kept: ServersSecrets) -> None:
+def _maintain(shell: Shell, planned: ServersPlan, stored_secrets: ServersSecrets) -> None:
     if planned.renewal:
         shell.report("renewing the certificate of the servers")
-        _put_certificate(shell, planned, kept)
+        _put_certificate(shell, planned, stored_secrets)
     if planned.stopped:
         shell.report(f"starting {' and '.join(planned.stopped)}")
         run(shell, scripts.START)
 
 
-def _put_certificate(shell: Shell, planned: ServersPlan, kept: ServersSecrets) -> None:
+def _put_certificate(shell: Shell, planned: ServersPlan, stored_secrets: ServersSecrets) -> None:
     certified = names.certified_names(planned.facts, planned.name)
-    run(shell, scripts.PUT_CERTIFICATE, stdin=authority.issue(kept.authority, certified, _now()))
+    run(
+        shell,
+        scripts.PUT_CERTIFICATE,
+        stdin=authority.issue(stored_secrets.authority, certified, _now()),
+    )
 
 
 def new_secrets() -> ServersSecrets:
@@ -177,17 +183,17 @@ def read_secrets(shell: Shell) -> ServersSecrets:
 
 
 def with_passwords_of_daemons(
-    shell: Shell, kept: ServersSecrets, url_names: Collection[str]
+    shell: Shell, stored_secrets: ServersSecrets, url_names: Collection[str]
 ) -> ServersSecrets:
     """Return secrets with the owner's passwords in those URLs of a host that have these names."""
     for url in run(shell, scripts.READ_DAEMON_URLS).split():
         if passwords.user_of(url) != configuration.NAME or set(hosts_of(url)).isdisjoint(url_names):
             continue
         if url.startswith("amqp"):
-            kept = replace(kept, broker_password=passwords.password_of(url))
+            stored_secrets = replace(stored_secrets, broker_password=passwords.password_of(url))
         else:
-            kept = replace(kept, state_password=passwords.password_of(url))
-    return kept
+            stored_secrets = replace(stored_secrets, state_password=passwords.password_of(url))
+    return stored_secrets
 
 
 def run(shell: Shell, script: str, *arguments: str, stdin: str = "") -> str:
