@@ -217,3 +217,17 @@ def test_older_accounts_write_for_all_hosts_until_they_get_a_new_password(team: 
         stores.beat(store, "h1")
         with pytest.raises(StateDenied):
             store.traffic.recorder.commit([stores.finished_commit("later", agent="h2")])
+
+
+def test_a_late_outcome_leaves_the_outcome_of_another_host(team: Team) -> None:
+    """After a failover, a batch can contain a call that another host has finished meanwhile."""
+    ids = ("a_new", "by_h2", "z_new")
+    batch = [stores.finished_commit(id_, agent="h1", worker="late") for id_ in ids]
+    with team.store("hosts_h1") as store:
+        assert store.traffic.recorder.commit(batch).won == {"a_new", "z_new"}
+    assert team.sql(OWNER, "SELECT agent FROM call WHERE id = 'by_h2'") == [("h2",)]
+
+
+def test_a_host_cannot_reopen_the_finished_call_of_another(team: Team) -> None:
+    own, other = (f"UPDATE call SET status = 'queued' WHERE id = 'by_{host}'" for host in HOSTS)
+    assert team.refusals("hosts_h1", [own, other]) == {other: "no row"}

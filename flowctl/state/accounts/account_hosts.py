@@ -73,6 +73,18 @@ BEGIN
 END
 $$;
 
+-- Skips the update of a call that another host has finished. This cannot be a policy: since 15.20
+-- and 17.12, Postgres fails an INSERT that conflicts with a row which the policy protects.
+CREATE OR REPLACE FUNCTION flowctl_keep_outcome() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+BEGIN
+    IF OLD.agent <> ALL (flowctl_hosts()) AND NOT flowctl_is_free_host(OLD.agent) THEN
+        RETURN NULL;
+    END IF;
+    RETURN NEW;
+END
+$$;
+
 CREATE OR REPLACE FUNCTION flowctl_release_hosts(who text) RETURNS void
 LANGUAGE sql SET search_path = @schema, pg_temp AS $$
     DELETE FROM account_host WHERE account = who
@@ -83,5 +95,5 @@ REVOKE EXECUTE ON FUNCTION flowctl_release_hosts FROM PUBLIC;
 
 REMOVED = """
 DROP FUNCTION IF EXISTS flowctl_check_host, flowctl_hosts, flowctl_is_free_host,
-    flowctl_release_hosts CASCADE;
+    flowctl_keep_outcome, flowctl_release_hosts CASCADE;
 """

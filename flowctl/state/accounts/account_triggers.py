@@ -483,6 +483,12 @@ _TRIGGERS = {
     "flowctl_host": (
         _Trigger("node", "BEFORE INSERT OR UPDATE", "flowctl_check_host()", _AGENTS),
         _Trigger("agent", "BEFORE INSERT OR UPDATE", "flowctl_check_host()", _AGENTS),
+        _Trigger(
+            "call",
+            "BEFORE UPDATE",
+            "flowctl_keep_outcome()",
+            f"OLD.status = 'finished' AND {_AGENTS}",
+        ),
     ),
 }
 

@@ -560,8 +560,8 @@ CALL = Declaration(
         },
         limits={
             "INSERT": f"({OF_HOST}) AND ({_MAY_RECORD_CALL})",
-            # A host continues the calls of others, but does not change their outcome.
-            "UPDATE": f"{OF_HOST} OR status <> 'finished'",
+            # A host continues the calls of others; `flowctl_keep_outcome` protects finished calls.
+            "UPDATE": "TRUE",
         },
         updated=f"{OF_HOST} OR {_IS_CONTINUED} OR {_CANVAS_CONTINUES} OR {_ENDS_WITH_CANVAS}",
         callers=Callers(rows=IS_OWN_CALL),
