@@ -138,7 +138,7 @@ def test_only_the_attempt_that_succeeds_sends_and_a_key_runs_once(cluster: Clust
     ("socket", "value", "expected"),
     [
         ("order", "fail", "Fail: declined"),
-        ("misuse", "missing", 'send: cannot send to "tasks.later": network shop has no such'),
+        ("misuse", "missing", 'send: cannot send to "tasks.later": shop has no such'),
         ("misuse", "pay.send()", "RuntimeError: cannot send to bank/tasks.pay"),
     ],
 )

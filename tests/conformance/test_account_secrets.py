@@ -84,7 +84,9 @@ def test_only_administrators_of_all_networks_change_channels(team: Team) -> None
     with team.store("dev") as store:
         with pytest.raises(Denied):
             store.alerts.delete_channel("chat")
-        store.secrets.reencrypt(lambda old: structs.replace(old, key_id="k9"))
+        with pytest.raises(Denied):
+            store.secrets.reencrypt(lambda old: structs.replace(old, key_id="k9"))
     with team.store("boss") as store:
+        store.secrets.reencrypt(lambda old: structs.replace(old, key_id="k9"))
         assert [stored.key_id for stored in store.alerts.channels()] == ["k9"]
         store.alerts.delete_channel("chat")
