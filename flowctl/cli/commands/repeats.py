@@ -303,7 +303,7 @@ def retry(
 ) -> None:
     """Retry failed calls within their run, from their dead letters or recorded inputs.
 
-    If a recipe has already handled a failure, it warns of that, and asks on a terminal.
+    If a recipe has sent the failure to another function, the command warns, and asks on a terminal.
     """
     session = session_of(ctx)
     warn_ignored(session.flags, {"--text": text and input_ is None}, "without --input")
@@ -426,8 +426,8 @@ def replay(
     """Run calls again with the same or a new input, each as a new run.
 
     With --ran-by or --tag, it first shows what followed from the calls, and which it cannot repeat.
-    Each is repeated once, even if the command is: failed calls in their run, and not a call that
-    followed from another selected one, since that sends it again.
+    Each call is repeated once, also if you run the command again. A failed call is retried in the
+    same run. A call is skipped if the replay of another selected call sends that call again.
     """
     session = session_of(ctx)
     _check_replay(
