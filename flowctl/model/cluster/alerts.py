@@ -119,6 +119,11 @@ def channel_secret_name(name: str) -> str:
     return f"channel:{name}"
 
 
+def is_watchdog(url: str) -> bool:
+    """Return whether a channel only calls an outside monitor, and so receives no alerts."""
+    return url.lower().startswith("watchdog+")
+
+
 class StoredChannel(Struct, frozen=True, kw_only=True):
     """A channel that all schedulers of the cluster use."""
 
@@ -151,7 +156,7 @@ class Alerting(Struct, frozen=True, kw_only=True):
     """What a scheduler can do for alerts."""
 
     channels: int = 0
-    """The number of channels that it can use."""
+    """The number of channels to which it can send alerts."""
     faults: tuple[str, ...] = ()
     """The other channels, each with the reason."""
     is_beside_database: bool = False

@@ -32,7 +32,14 @@ from flowctl.features.alerts.rules.alert_rules import DEFAULTS, rules_of
 from flowctl.features.alerts.rules.alerts import Key, Subject, judge
 from flowctl.features.alerts.services import channel_sources
 from flowctl.features.alerts.services.channel_sources import ChannelSource
-from flowctl.model.cluster.alerts import Alert, AlertChange, Alerting, Rule, StoredChannel
+from flowctl.model.cluster.alerts import (
+    Alert,
+    AlertChange,
+    Alerting,
+    Rule,
+    StoredChannel,
+    is_watchdog,
+)
 from flowctl.model.ids import derived_id
 from flowctl.services.control import Control
 
@@ -141,8 +148,9 @@ class DatabaseWatch:
         if not self._sources:
             return Alerting()
         faults = [f"{source.place}: {source.fault}" for source in self._sources if source.fault]
+        usable = [source.url for source in self._sources if not source.fault]
         alerting = Alerting(
-            channels=len(self._sources) - len(faults),
+            channels=sum(not is_watchdog(url) for url in usable),
             faults=tuple(faults),
             is_beside_database=self._is_beside_database,
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from flowctl.base.text.formatting import first_of
-from flowctl.model.cluster.alerts import StoredChannel
+from flowctl.model.cluster.alerts import StoredChannel, is_watchdog
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Scheduler
 
@@ -18,6 +18,7 @@ def check_channels(
     stored: Sequence[StoredChannel], schedulers: Sequence[Scheduler], *, is_production: bool
 ) -> Iterator[Finding]:
     """Yield the schedulers that cannot use a channel, or else which channels there are."""
+    stored = [channel for channel in stored if not is_watchdog(channel.address)]
     running = [scheduler for scheduler in schedulers if scheduler.is_running]
     reports = {scheduler.name: scheduler.alerting for scheduler in running if scheduler.alerting}
     problems = [

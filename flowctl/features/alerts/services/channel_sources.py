@@ -25,8 +25,7 @@ GROUP = "flowctl.adaptors"
 
 Each is a function that takes a URL and returns one that delivers documents.
 """
-WATCHDOG = "watchdog"
-FOR_ALERTS = frozenset({"slack", "smtp", "smtps", "socket", WATCHDOG})
+FOR_ALERTS = frozenset({"slack", "smtp", "smtps", "socket", "watchdog"})
 """The names of the adaptors in `alert_channels.py`, which takes time to import."""
 
 

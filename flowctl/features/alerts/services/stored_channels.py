@@ -13,7 +13,12 @@ from msgspec import structs
 from flowctl.base.config.adaptor_urls import redact_url
 from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.features.alerts.services import channel_sources
-from flowctl.model.cluster.alerts import CHANNEL_NETWORK, StoredChannel, channel_secret_name
+from flowctl.model.cluster.alerts import (
+    CHANNEL_NETWORK,
+    StoredChannel,
+    channel_secret_name,
+    is_watchdog,
+)
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.cluster.releases import is_older
 from flowctl.recipe.syntax.scalars import NAME
@@ -73,7 +78,7 @@ def set_channel(control: Control, name: str, url: str) -> StoredChannel:
     check_name(name)
     url = url.strip()
     identity = _identity_of(control, url)
-    if channel_sources.adaptor_name(url) == channel_sources.WATCHDOG:
+    if is_watchdog(url):
         _refuse_older_schedulers(control)
     secret = secret_values.encrypt(control, CHANNEL_NETWORK, channel_secret_name(name), url)
     channel = StoredChannel(

@@ -27,7 +27,7 @@ from flowctl.features.alerts.services.channel_sources import FOR_ALERTS, GROUP, 
 from flowctl.features.monitoring.jobs import event_sinks, otlp
 from flowctl.model.calls.call_events import Mark
 from flowctl.model.calls.calls import Event
-from flowctl.model.cluster.alerts import AlertChange, StoredChannel
+from flowctl.model.cluster.alerts import AlertChange, StoredChannel, is_watchdog
 from flowctl.model.ids import derived_id, new_id
 from flowctl.services.cluster import obstacles
 from flowctl.services.control import Control
@@ -315,8 +315,7 @@ class Adaptors:
         for adaptor in self._channels:
             if adaptor.source == source:
                 return adaptor
-        is_watchdog = channel_sources.adaptor_name(source.url) == channel_sources.WATCHDOG
-        kind = WatchdogAdaptor if is_watchdog else AlertAdaptor
+        kind = WatchdogAdaptor if is_watchdog(source.url) else AlertAdaptor
         successor = kind(self._control, source, self._term)
         for adaptor in self._channels:
             successor.wait_for(adaptor)

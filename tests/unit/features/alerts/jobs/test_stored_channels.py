@@ -198,6 +198,12 @@ def test_doctor_names_schedulers_without_a_channel(control: Control, chat: WebSe
     assert findings(control) == [(Severity.NOTICE, "only some schedulers have a channel, not s1")]
 
 
+def test_doctor_counts_no_watchdog_as_a_channel(control: Control, chat: WebServer) -> None:
+    stored_channels.set_channel(control, "monitor", slack(chat).replace("slack+", "watchdog+"))
+    Scheduler(control, "s1").beat()
+    assert findings(control) == [(Severity.NOTICE, "no channel, so alerts reach nobody")]
+
+
 def start_three(control: Control, chat: WebServer) -> list[Scheduler]:
     stored_channels.set_channel(control, "chat", slack(chat))
     beside = Scheduler(control, "h1", is_beside_database=True)
