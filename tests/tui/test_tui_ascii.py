@@ -12,7 +12,7 @@ from flowctl.tui.app import CockpitOptions
 from tests import sample_cluster
 from tests.screen import Home, Screen
 
-ROOMS = ("render", "tui", "features/*/text", "features/*/views", "features/*/drawing")
+ROOMS = ("output/render", "tui", "features/*/text", "features/*/views", "features/*/drawing")
 OTHERWISE = {"text_width.py", "yaml.py"}
 """These tell characters apart and show none of them."""
 

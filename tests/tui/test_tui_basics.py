@@ -46,7 +46,7 @@ def test_help_begins_with_the_views_and_scrolls(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("question_mark")
         panel = screen.main_screen.panel
-        assert [row.text.split()[1] for row in panel.lines[1:16]] == ["Views", *"13#$!4679%8250"]
+        assert [row.text.split()[1] for row in panel.lines[1:16]] == ["Views", *'123456789%"~^0']
         await screen.press("pagedown")
         assert panel.top == panel.size.height - 3
         await screen.press("G")

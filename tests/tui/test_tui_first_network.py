@@ -17,7 +17,7 @@ def test_the_overview_leads_to_the_graph(tmp_path: Path) -> None:
         await screen.until_shows("build a network in the graph")
         view = screen.main_screen.view
         assert isinstance(view, OverviewView)
-        for step in ("flowctl demo", "flowctl up -d", "3, then A"):
+        for step in ("flowctl demo", "flowctl up -d", "2, then A"):
             await screen.until_shows(step)
         for _ in range(20):
             if view.outline.item and view.outline.item.view == "graph":

@@ -321,7 +321,7 @@ def test_inactive_key_shows_the_reason(home: Home) -> None:
             ),
             ("i", "i does nothing here; in graphs: choose the numbers shown on the lines"),
             ("tab", "Tab does nothing here; in dashboards, events, history, runs: next panel"),
-            ("^", "^ does nothing; ? shows the keys"),
+            ("_", "_ does nothing; ? shows the keys"),
         ):
             await screen.press(key)
             assert why in screen.message
