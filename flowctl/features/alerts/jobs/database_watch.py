@@ -38,7 +38,6 @@ from flowctl.model.cluster.alerts import (
     Alerting,
     Rule,
     StoredChannel,
-    is_watchdog,
 )
 from flowctl.model.ids import derived_id
 from flowctl.services.control import Control
@@ -148,9 +147,8 @@ class DatabaseWatch:
         if not self._sources:
             return Alerting()
         faults = [f"{source.place}: {source.fault}" for source in self._sources if source.fault]
-        usable = [source.url for source in self._sources if not source.fault]
         alerting = Alerting(
-            channels=sum(not is_watchdog(url) for url in usable),
+            channels=sum(source.gets_alerts and not source.fault for source in self._sources),
             faults=tuple(faults),
             is_beside_database=self._is_beside_database,
         )

@@ -11,7 +11,7 @@ from flowctl.base.config.adaptor_urls import redact_url, secrets_in
 from flowctl.base.system import entry_points
 from flowctl.base.text.formatting import one_line, printable
 from flowctl.errors import FlowError, Misconfigured, Refused
-from flowctl.model.cluster.alerts import StoredChannel
+from flowctl.model.cluster.alerts import StoredChannel, is_watchdog
 from flowctl.services.access import secret_keys
 from flowctl.services.control import Control
 
@@ -38,6 +38,11 @@ class ChannelSource:
     url: str = field(default="", repr=False)
     channel: Channel | None = field(default=None, compare=False)
     fault: str = ""
+
+    @property
+    def gets_alerts(self) -> bool:
+        """False for a watchdog, which is only told that the cluster works."""
+        return not is_watchdog(self.url)
 
 
 def open_all(control: Control, stored: Iterable[StoredChannel]) -> list[ChannelSource]:

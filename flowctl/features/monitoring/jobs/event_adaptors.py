@@ -27,7 +27,7 @@ from flowctl.features.alerts.services.channel_sources import FOR_ALERTS, GROUP, 
 from flowctl.features.monitoring.jobs import event_sinks, otlp
 from flowctl.model.calls.call_events import Mark
 from flowctl.model.calls.calls import Event
-from flowctl.model.cluster.alerts import AlertChange, StoredChannel, is_watchdog
+from flowctl.model.cluster.alerts import AlertChange, StoredChannel
 from flowctl.model.ids import derived_id, new_id
 from flowctl.services.cluster import obstacles
 from flowctl.services.control import Control
@@ -295,6 +295,8 @@ class Adaptors:
                 self._for_events.append(Adaptor(control, url, place, term))
         self._lock = threading.Lock()
         self._channels: list[AlertAdaptor] = []
+        """Those that receive alerts."""
+        self._watchdogs: list[AlertAdaptor] = []
         self._stored: Sequence[StoredChannel] | None = None
         self._reopen_at = -inf
 
@@ -306,26 +308,28 @@ class Adaptors:
             if stored == self._stored and now < self._reopen_at:
                 return
             sources = channel_sources.open_all(self._control, stored)
-            self._channels = [self._adaptor_of(source) for source in sources]
+            adaptors = [self._adaptor_of(source) for source in sources]
+            self._channels = [adaptor for adaptor in adaptors if adaptor.source.gets_alerts]
+            self._watchdogs = [adaptor for adaptor in adaptors if not adaptor.source.gets_alerts]
             self._stored = stored
             has_fault = any(source.fault for source in sources)
             self._reopen_at = now + _REOPEN_AFTER if has_fault else inf
 
     def _adaptor_of(self, source: ChannelSource) -> AlertAdaptor:
-        for adaptor in self._channels:
+        for adaptor in (*self._channels, *self._watchdogs):
             if adaptor.source == source:
                 return adaptor
-        kind = WatchdogAdaptor if is_watchdog(source.url) else AlertAdaptor
+        kind = AlertAdaptor if source.gets_alerts else WatchdogAdaptor
         successor = kind(self._control, source, self._term)
         for adaptor in self._channels:
             successor.wait_for(adaptor)
         return successor
 
     def channels(self) -> list[AlertAdaptor]:
-        """Return the adaptors for alerts."""
+        """Return the adaptors of all channels, including watchdogs."""
         if self._control.clock.monotonic() >= self._reopen_at:
             self.read_channels()
-        return self._channels
+        return [*self._channels, *self._watchdogs]
 
     def run(self) -> int:
         """Deliver to all adaptors; return their number.
@@ -334,9 +338,8 @@ class Adaptors:
             Misconfigured: some do not work; the message names them with the reason.
         """
         adaptors = [*self._for_events, *self.channels()]
-        for adaptor in adaptors:
-            if not isinstance(adaptor, WatchdogAdaptor):
-                adaptor.turn()
+        for adaptor in (*self._for_events, *self._channels):
+            adaptor.turn()
         if troubles := [
             f"{adaptor.place}: {adaptor.error}" for adaptor in adaptors if adaptor.error
         ]:
@@ -344,10 +347,11 @@ class Adaptors:
         return len(adaptors)
 
     def call_watchdogs(self) -> None:
-        """Tell the outside monitors that the cluster works, if that is due."""
-        for adaptor in self.channels():
-            if isinstance(adaptor, WatchdogAdaptor):
-                adaptor.turn()
+        """Tell the outside monitors that the cluster works, unless no alert could reach anybody."""
+        if self._channels and all(channel.error for channel in self._channels):
+            return
+        for watchdog in self._watchdogs:
+            watchdog.turn()
 
     def finish(self, timeout: float) -> None:
         """Wait for running deliveries of alerts, at most `timeout` seconds."""

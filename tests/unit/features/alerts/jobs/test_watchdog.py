@@ -74,6 +74,20 @@ def test_the_monitor_is_called_every_minute_while_the_cluster_works(
         assert len(monitor.requests) == 5, "the report of an outage is no call"
 
 
+def test_the_monitor_is_not_called_while_no_alert_can_be_delivered(control: Control) -> None:
+    with web_server(OK) as monitor, web_server(reply(500, b"")) as broken, web_server(OK) as chat:
+        cluster = Cluster(control, monitor)
+        stored_channels.set_channel(control, "broken", f"slack+{broken.url}/")
+        stores.beat(control.store, "h2", status=AgentStatus.LOST)
+        cluster.calls_after(0, 60, 60)
+        assert broken.requests
+        assert cluster.calls_after(60, 60) == 0
+
+        stored_channels.set_channel(control, "chat", f"slack+{chat.url}/")
+        cluster.leader.adaptors.read_channels()
+        assert cluster.calls_after(60, 60) > 0
+
+
 @pytest.mark.parametrize(
     ("code", "body", "cause"), [(404, f"no {TOKEN}", "404"), (200, "OK (not found)", "not found")]
 )
