@@ -90,6 +90,14 @@ def survey(
     return replace(broker, members=listed)
 
 
+def quick_survey(control: Control, management: str | None) -> Survey:
+    """Return the members for a user who waits; a member that may only be slow gets more time."""
+    first = survey(control, management, QUICK)
+    if server_findings.may_be_slow(first.members):
+        return survey(control, management, THOROUGH)
+    return first
+
+
 def check_replicas(
     control: Control, nodes: Sequence[BrokerNode], management: str | None, timeout: float
 ) -> list[Finding]:
@@ -112,7 +120,7 @@ def recent_members(control: Control) -> tuple[Member, ...]:
     """Return the members for a screen that is read again and again."""
     surveyed_at, listed = _recent.get(control.lazy_broker, (-inf, ()))
     if control.clock.monotonic() - surveyed_at >= _RECENT:
-        listed = survey(control, None, QUICK).members
+        listed = quick_survey(control, None).members
         _recent[control.lazy_broker] = control.clock.monotonic(), listed
     return listed
 

@@ -9,7 +9,6 @@ from msgspec import DecodeError, Struct
 
 from flowctl.base.text.formatting import harmless
 from flowctl.errors import Denied, FlowError
-from flowctl.features.monitoring.rules import server_findings
 from flowctl.features.monitoring.services import checks, servers
 from flowctl.model.calls.call_queries import MOST_COUNTED, CallFilter
 from flowctl.model.calls.waits import Wait
@@ -67,9 +66,7 @@ class Status(Struct, frozen=True, kw_only=True):
 def read(control: Control, network: str = "", management: str | None = None) -> Status:
     """Return the summary of a network, or of all; `management` is as for `doctor.examine`."""
     observation = checks.observe(control, network)
-    survey = servers.survey(control, management, servers.QUICK)
-    if server_findings.may_be_slow(survey.members):
-        survey = servers.survey(control, management, servers.THOROUGH)
+    survey = servers.quick_survey(control, management)
     all_findings = checks.run(replace(observation, members=survey.members))
     rows = observation.queues
     if management is not None and rows is not None and not survey.is_management_silent:
