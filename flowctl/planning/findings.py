@@ -124,7 +124,7 @@ def _agent_remedy(agent: Agent, hosts: Iterable[Host]) -> str:
         start = f"flowctl host install {host.name} starts it"
     else:
         return f"start agentd there, or if the host is gone: flowctl agent rm {agent.name}"
-    if host is None:
+    if host is None or agent.status is not AgentStatus.LOST:  # after a failover, all are suspect
         return start
     return f"{start}; if the host is gone for good: flowctl host remove {host.name} --force"
 

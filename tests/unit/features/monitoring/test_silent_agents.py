@@ -5,6 +5,7 @@ from __future__ import annotations
 from flowctl.features.monitoring.services import doctor, overview, status
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.cluster.hosts import Host
+from flowctl.model.states import AgentStatus
 from flowctl.services.control import Control
 from tests import scheduler_fixtures, stores
 from tests.unit.services.test_daemon_findings import column, sentences, start_scheduler
@@ -27,9 +28,10 @@ def test_all_listings_show_a_silent_agent_before_a_new_leader_marks_it(control: 
     assert [agent.status for agent in overview.read(control).agents] == expected
     (sentence,) = sentences(control, "agents")
     assert sentence in [finding.sentence for finding in doctor.examine(control)]
-    assert sentence.endswith(
-        "systemctl start flowctl-agentd; if the host is gone for good: flowctl host remove h2 --force"
-    )
+    assert sentence.endswith("systemctl start flowctl-agentd")
+    stores.beat(control.store, "h2", resources=Resources(is_service=True), status=AgentStatus.LOST)
+    (sentence,) = sentences(control, "agents")
+    assert sentence.endswith("if the host is gone for good: flowctl host remove h2 --force")
 
 
 def test_hosts_with_services_are_not_told_to_run_up(control: Control) -> None:
