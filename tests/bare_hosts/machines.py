@@ -116,6 +116,7 @@ class Site:
         need_program("dpkg-scanpackages", _INSTALL)
         own = (downloads.system(), downloads.wheels())
         self._system, self._wheels = downloads.fresh_next_system() if is_next_release else own
+        self.is_next_release = is_next_release
         self._subnet, self._subnet_lock = _reserve_subnet()
         self.engine = Podman()
         self.shared = self.engine.folder / "shared"

@@ -43,14 +43,11 @@ class Report(NamedTuple):
     code: int
     text: str
 
-    def names(self, dead: Sequence[str]) -> bool:
-        """Return whether it fails, and names all dead hosts."""
-        complaints = "\n".join(self.complaints)
-        return self.code != 0 and all(re.search(rf"\b{host}\b", complaints) for host in dead)
-
     def shows(self, dead: Sequence[str]) -> bool:
-        """Return whether it also does not count them as running."""
-        return self.names(dead) and "3 of 3 running" not in self.text
+        """Return whether it fails, names all dead hosts, and does not count them as running."""
+        complaints = "\n".join(self.complaints)
+        are_named = all(re.search(rf"\b{host}\b", complaints) for host in dead)
+        return self.code != 0 and are_named and "3 of 3 running" not in self.text
 
     @property
     def complaints(self) -> list[str]:
@@ -87,8 +84,8 @@ class Outage:
         return time.time() - self.at
 
     def first_report(self) -> Report | None:
-        """Return the first run of `status` that has failed and named the dead hosts."""
-        return next((report for report in self.reports if report.names(self.dead)), None)
+        """Return the first run of `status` that shows the dead hosts."""
+        return next((report for report in self.reports if report.shows(self.dead)), None)
 
     def row(self) -> str:
         """Return its row below `HEADER`."""

@@ -199,12 +199,13 @@ def test_all_lose_power_and_three_return(site: Site, outages: Outages) -> None:
 
 @pytest.mark.parametrize("role", [PRIMARY, SYNCHRONOUS])
 def test_all_lose_power_and_two_return(site: Site, outages: Outages, role: str) -> None:
-    """RabbitMQ cannot know whether the third node ran longer, so a person must decide."""
+    """RabbitMQ 3 cannot know whether the third node ran longer, so a person must decide there."""
     absent = roles(site, MEMBERS)[role]
     title = f"all lose power, two return without the {role}"
     with outages.of(title, MEMBERS, site.cut_power) as outage:
         outages.boot(outage, *others(absent))
-        outages.force_broker(outage, others(absent)[0])
+        if not site.is_next_release:
+            outages.force_broker(outage, others(absent)[0])
         outages.await_failover(outage, absent)
         site.power_on(absent)
 

@@ -6,11 +6,12 @@ import json
 
 from flowctl.features.hosts.rules.servers.configuration import NAME
 
-REVISION = 1
-"""Increase it after a change in this file; members with a lower one then get these settings."""
+REVISION = 2
+"""Increase it after a change of these settings; members with a lower one then get them."""
 CHANGE = (
     "update the settings of the member, without a restart: fail over during large writes, "
-    "copy a standby that is too far behind, and always restart a failed server"
+    "copy a standby that is too far behind, always restart a failed server, and let RabbitMQ 4 "
+    "start with two of three nodes (the feature flag khepri_db, which cannot be disabled again)"
 )
 
 PATRONI: dict[str, object] = {

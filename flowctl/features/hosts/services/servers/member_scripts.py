@@ -135,6 +135,17 @@ done
 """
 """Takes `KEY=VALUE` for each setting; one that Patroni has keeps its value."""
 
+ENABLE_KHEPRI = f"""{_FUNCTIONS}
+if dpkg --compare-versions "$(dpkg-query -W -f '${{Version}}' rabbitmq-server)" ge 4; then
+    await 120 logged rabbitmqctl enable_feature_flag --experimental khepri_db ||
+        fail "RabbitMQ cannot enable khepri_db" "start RabbitMQ on all members, and try again"
+fi
+"""
+"""Lets any two nodes start after a power cut; with Mnesia, both wait for the third.
+
+RabbitMQ supports Khepri from release 4.0, although that release still calls the flag experimental.
+"""
+
 END_UPDATE = f"""{FUNCTIONS}
 logged systemctl daemon-reload || fail "systemd did not load the units"
 logged systemctl start {TIMER} || fail "{TIMER} did not start"

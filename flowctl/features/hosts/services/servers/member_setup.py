@@ -95,6 +95,7 @@ def update_settings(host: ServersHost, name: str, all_names: Sequence[str]) -> N
             patroni = member_files.patroni_settings(name, all_names, host.facts)
             setup.run(shell, member_scripts.CONFIGURE_PATRONI, stdin=patroni)
         setup.run(shell, member_scripts.ADD_SHARED_SETTINGS, *member_settings.shared_changes())
+        setup.run(shell, member_scripts.ENABLE_KHEPRI)
         setup.run(shell, member_scripts.END_UPDATE)
 
 
