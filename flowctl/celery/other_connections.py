@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import logging
+import os
 from typing import Any
 
 from celery import _state
@@ -9,6 +11,8 @@ from celery.app.amqp import AMQP
 
 from flowctl.errors import Misconfigured
 from flowctl.portable.celery.other_brokers import overriding_url, uses_flowctl, watched
+
+log = logging.getLogger("flowctl.celery")
 
 
 def watch_sends() -> None:
@@ -25,6 +29,17 @@ def watch_sends() -> None:
     for app in list(_state._get_active_apps()):  # noqa: SLF001
         if "amqp" in vars(app):  # it may have sent already
             vars(app.amqp).pop("send_task_message", None)
+
+
+def warn_if_overridden(app: Any) -> None:
+    """Log that an application which names flowctl sends its tasks to another broker."""
+    if problem := overriding_url(app):
+        log.warning("%s", problem)
+    elif os.environ.get("CELERY_BROKER_URL") and _names_flowctl(app) and not uses_flowctl(app):
+        log.warning(
+            "the variable CELERY_BROKER_URL overrides broker_url, so tasks go to "
+            "another broker instead of flowctl: remove CELERY_BROKER_URL"
+        )
 
 
 def _names_flowctl(app: Any) -> bool:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import socket
+import subprocess
+import sys
 from types import SimpleNamespace
 from typing import Any
 
@@ -91,6 +93,17 @@ def test_a_variable_that_replaces_flowctls_url_is_reported(monkeypatch, caplog) 
     assert "check CELERY_BROKER_URL" in caplog.text
     warnings = differences(app, [], CodeScan([], [], {CHORDS: []}, {}, {}, {}))
     assert warnings[0].startswith("another transport (the variable CELERY_BROKER_URL)")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("broker", ["flowctl://", "memory://"])
+def test_a_sender_that_has_not_imported_flowctl_reports_the_variable(monkeypatch, broker) -> None:
+    monkeypatch.setenv("CELERY_BROKER_URL", "memory://")
+    sender = f"from celery import Celery; app = Celery(broker={broker!r}); app.send_task('add')"
+    done = subprocess.run(
+        [sys.executable, "-c", sender], capture_output=True, text=True, check=True
+    )
+    assert ("remove CELERY_BROKER_URL" in done.stderr) == (broker == "flowctl://")
 
 
 def test_further_applications_are_listed(monkeypatch: pytest.MonkeyPatch) -> None:
