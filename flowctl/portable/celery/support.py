@@ -62,10 +62,12 @@ SETTINGS = {
     "task_remote_tracebacks task_soft_time_limit task_time_limit task_repr_maxlevels "
     "task_allow_error_cb_on_chord_header task_publish_retry task_publish_retry_policy": SAME,
     "task_default_priority task_queue_max_priority": (
-        "numbers become three priorities: above task_default_priority high, below it low; "
-        "without a default, 5 and more are high"
+        "flowctl has three priorities: a number above task_default_priority is high, "
+        "and a lower number is low; without that setting, 5 and more are high"
     ),
-    "task_protocol": Harmless("messages become those of protocol 2, so requests have its headers"),
+    "task_protocol": Harmless(
+        "flowctl always uses protocol 2, so each request has the headers of that protocol"
+    ),
     "task_acks_late": _ACKS,
     "task_acks_on_failure_or_timeout task_acks_on_failure task_acks_on_timeout": _FAILED,
     "task_reject_on_worker_lost task_retry_on_worker_lost": _KILLED,
@@ -77,8 +79,8 @@ SETTINGS = {
     "task_send_sent_event worker_send_task_events event_*": Harmless(_EVENTS),
     "broker_pool_limit broker_pool_acquire_timeout": SAME,
     "broker_transport_options": Unlisted(
-        "no effect, except for `network`, and for `priority_steps` or `queue_order_strategy`, "
-        "with which low numbers come first as in Redis"
+        "only three keys have an effect: `network` selects the app, and with `priority_steps` or "
+        "`queue_order_strategy`, a low number is a high priority, as in Redis"
     ),
     "broker_*": Unlisted("no effect: senders and workers use flowctl's settings"),
     "result_backend result_serializer result_extended result_cache_max "
@@ -89,7 +91,7 @@ SETTINGS = {
     "elasticsearch_* gcs_* mongodb_* redis_* s3_*": _OTHER_STORE,
     "beat_cron_starting_deadline": (
         "a crontab that is over 30 s late is skipped, whatever the deadline; "
-        "set `catchup: once` of its socket to run it"
+        "to run such a time, give the task `catchup: once` in a recipe"
     ),
     (
         "beat_schedule_filename beat_sync_every beat_enable_remote_control beat_remote_control_*"
@@ -97,15 +99,15 @@ SETTINGS = {
     "worker_concurrency worker_disable_rate_limits worker_hijack_root_logger "
     "worker_log_format worker_log_datefmt worker_task_log_format worker_task_log_datefmt": SAME,
     "worker_pool": Unlisted(
-        "executors replace the pool; with threads, gevent or eventlet, "
-        "each runs worker_concurrency "
-        "tasks at once: in greenlets if the application patches itself, else in threads; "
-        "with prefork, random generators that the import has not seeded differ between executors"
+        "executors replace the pool. With threads, gevent or eventlet, each executor runs "
+        "worker_concurrency tasks at once: in greenlets if the application applies the monkey "
+        "patches, and otherwise in threads. With prefork, each executor has a different seed "
+        "for the random generators that the application has not seeded"
     ),
     "worker_autoscaler": Harmless("no effect; set `scale` of the processors"),
     "worker_max_tasks_per_child worker_max_memory_per_child": Unlisted(
-        "executors are replaced as in Celery; one with a container or GPUs is not forked, "
-        "and so imports the application again"
+        "executors are replaced as in Celery; an executor with a container or GPUs "
+        "is not forked, and so imports the application again"
     ),
     "worker_prefetch_multiplier worker_disable_prefetch worker_eta_task_limit "
     "worker_enable_prefetch_count_reduction": Unlisted(
@@ -140,14 +142,14 @@ TASK_OPTIONS = {
     "acks_on_failure_or_timeout acks_on_failure acks_on_timeout": _FAILED,
     "reject_on_worker_lost retry_on_worker_lost": _KILLED,
     "rate_limit": (
-        "it counts for each worker of the task's processor, "
-        "and not for calls that are sent to another "
-        "queue; set `rate` of the socket for a limit over all hosts"
+        "the limit applies to each worker separately, and not to calls that are sent to another "
+        "queue; for one limit over all hosts, give the task `rate` in a recipe"
     ),
     "priority": SETTINGS["task_default_priority task_queue_max_priority"],
     "compression": _COMPRESSED,
     "Strategy": (
-        f"{_NO_WORKER}, so each message is one call; for celery-batches, use `batch` of a socket"
+        f"{_NO_WORKER}, so each message is one call; "
+        "for celery-batches, give the task `batch` in a recipe"
     ),
 }
 
@@ -208,13 +210,13 @@ FEATURES = {
     "RedBeat without its own URL": (
         "it keeps its entries in the old broker; keep that Redis, and name it in redbeat_redis_url"
     ),
-    CHORDS: 'one can fire twice or never after a crash; set result_backend = "flowctl://"',
+    CHORDS: 'after a crash, a callback can run twice or never; set result_backend = "flowctl://"',
     "another result backend": Harmless(
         'it works, but result_backend = "flowctl://" is faster, and needs no further server'
     ),
     LIMITS_IN_THREADS: (
         "Celery's pools threads and solo ignore them, but here they end the task; "
-        "remove those that are too short"
+        "remove the limits that are too short"
     ),
     "bootsteps": (
         f"{_NO_WORKER}; start and stop such code in worker_process_init and worker_process_shutdown"
@@ -239,7 +241,9 @@ FEATURES = {
         "sending raises ValueError unless exactly one queue is bound to the routing key; "
         "send the task to each queue"
     ),
-    "queue arguments": "no effect; set `queue` of the sockets for lengths and lifetimes",
+    "queue arguments": (
+        "no effect; to limit the length of a queue or the age of calls, set `queue` in a recipe"
+    ),
     "django-celery-results": (
         "no rows of TaskResult are written; if pages or code read them, "
         'keep result_backend = "django-db"'
