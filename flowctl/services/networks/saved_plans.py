@@ -52,7 +52,9 @@ def save(plans: Sequence[Plan]) -> bytes:
 
 def name_sources(specs: Iterable[NetworkSpec]) -> None:
     """On an SSH client, let the host request the projects and variables of these networks."""
-    for spec in specs if ssh_calls.is_client() else ():
+    if not ssh_calls.is_client():
+        return
+    for spec in specs:
         for processor in spec.processors:
             ssh_calls.named.add((processor.source.project, processor.source.exclude))
             ssh_calls.named.update((file.path, file.shell) for file in processor.env_file)

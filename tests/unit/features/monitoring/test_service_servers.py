@@ -2,7 +2,6 @@
 
 import socket
 import ssl
-import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -13,7 +12,7 @@ from tests.servers.authority import Authority
 def test_a_server_can_write_after_the_handshake(tmp_path: Path) -> None:
     def serve() -> None:
         with context.wrap_socket(listener.accept()[0], server_side=True) as connection:
-            time.sleep(0.05)  # a reset would have arrived by now
+            assert connection.recv(1) == b""  # the client has ended its half, without a reset
             connection.sendall(b"goodbye")
 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
