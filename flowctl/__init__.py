@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from flowctl.portable.tasks.handles import Handle
     from flowctl.portable.tasks.pending_approvals import PendingApproval
     from flowctl.portable.tasks.run_summaries import RunSummary
+    from flowctl.portable.tasks.runs import DeletedCalls, Run
     from flowctl.portable.tasks.sending import Dispatcher
 
 __version__ = "0.8.0"
@@ -29,6 +30,7 @@ __all__ = [
     "CallFailed",
     "Composition",
     "Context",
+    "DeletedCalls",
     "Fail",
     "Failure",
     "FileCopy",
@@ -39,6 +41,7 @@ __all__ = [
     "PendingApproval",
     "Retry",
     "Route",
+    "Run",
     "RunSummary",
     "Task",
     "TimedOut",
@@ -55,6 +58,7 @@ _PLACES = {
     "CallFailed": "flowctl.errors",
     "Composition": "flowctl.portable.tasks.compositions",
     "Context": "flowctl.portable.tasks.app",
+    "DeletedCalls": "flowctl.portable.tasks.runs",
     "Fail": "flowctl.portable.tasks.attempts",
     "Failure": "flowctl.portable.formats.failure_values",
     "FileCopy": "flowctl.portable.formats.file_copies",
@@ -65,6 +69,7 @@ _PLACES = {
     "PendingApproval": "flowctl.portable.tasks.pending_approvals",
     "Retry": "flowctl.portable.tasks.attempts",
     "Route": "flowctl.authoring",
+    "Run": "flowctl.portable.tasks.runs",
     "RunSummary": "flowctl.portable.tasks.run_summaries",
     "Task": "flowctl.portable.tasks.app",
     "TimedOut": "flowctl.errors",

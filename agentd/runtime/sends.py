@@ -120,7 +120,8 @@ def _warn_of_other_arguments(call: dict[str, Any], socket: str, key: str, body: 
 
 def _further_fields(request: sending.Request, nonce: str = "") -> tuple[Any, ...]:
     """Return the fields of the worker's `Send` from `task_id` on."""
-    return "", False, request.tags, False, nonce, bool(request.separate)
+    fields = "", False, request.tags, False, nonce, bool(request.separate)
+    return (*fields, True) if request.restart_failed else fields
 
 
 def _is_power_of_two(number: int) -> bool:
@@ -203,7 +204,8 @@ class Sends(sending.Dispatcher):
                     "send batches to a task that sends their items"
                 )
             call["sent_bytes"] = total
-            further = _further_fields(request) if request.tags or request.separate else ()
+            has_further = request.tags or request.separate or request.restart_failed
+            further = _further_fields(request) if has_further else ()
             call.setdefault("sends", []).append((*fields, *further))
         # In case the executor is killed; a frame for each send would slow a large fan-out.
         if _is_power_of_two(index + 1):

@@ -396,7 +396,14 @@ def _options(request: Request, token: Token) -> SendOptions:
     headers = request.headers
     given_key = headers.get(_KEY)
     key = f"{token.name} {given_key}" if given_key else ""
-    options = SendOptions(key=key, traceparent=headers.get("traceparent", "")[:_TRACEPARENT])
+    restart_failed = headers.get("flowctl-restart-failed", "false")
+    if restart_failed not in ("true", "false"):
+        raise InvalidInput("invalid value of Flowctl-Restart-Failed", remedy="write true or false")
+    options = SendOptions(
+        key=key,
+        traceparent=headers.get("traceparent", "")[:_TRACEPARENT],
+        restart_failed=restart_failed == "true",
+    )
     tags = request.query_params.getlist("tag")
     # A search cannot derive the call from the key without the name of the token.
     if given_key:

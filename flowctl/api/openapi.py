@@ -161,6 +161,11 @@ def _call_of(socket: Socket, name: str, components: dict[str, Schema]) -> Schema
                 "Requests with the same key run the function once, while its call is on record",
             ),
             header(
+                "Flowctl-Restart-Failed",
+                "With Idempotency-Key: start again if its run has failed or was cancelled",
+                enum=["true", "false"],
+            ),
+            header(
                 "Flowctl-Priority",
                 "Later calls of the run inherit it",
                 enum=["high", "normal", "low"],

@@ -50,6 +50,7 @@ if TYPE_CHECKING:
     from flowctl.model.calls.tags import FoundRun
     from flowctl.model.calls.waits import Wait
     from flowctl.model.listed_runs import ListedRun
+    from flowctl.portable.tasks.runs import DeletedCalls
 
 
 class Flow:
@@ -224,8 +225,7 @@ class Flow:
             calls=call_selectors.selecting(control, period, tags),
         )
         page = run_list.newest(control, run_filter, limit)
-        notes = (run_list.CUT if page.is_cut else "", "" if page.has_more else page.queued)
-        _log_warnings([note for note in notes if note])
+        _log_warnings(page.notes)
         return page.runs
 
     def find_calls(
@@ -263,6 +263,12 @@ class Flow:
         return tagged_cancellations.cancel(
             control, run_tags.selector(tags), only_tagged=only_tagged, force=force
         )
+
+    def delete_calls(self, tags: call_selectors.Tags, *, force: bool = False) -> DeletedCalls:
+        """Delete the records of the ended runs with these tags, as `App.delete_calls` does."""
+        from flowctl.services.runs import tagged_deletions  # a send does not need it
+
+        return tagged_deletions.delete(self._session.control, run_tags.selector(tags), force=force)
 
     def replay_calls(
         self, tags: call_selectors.Tags = None, *, ran_by: str = "", dry_run: bool = False

@@ -8,6 +8,7 @@ moves ahead instead of waiting; `skipped` is the number of seconds that it has m
 
 from __future__ import annotations
 
+import dataclasses
 import os
 import sys
 from collections.abc import (
@@ -33,6 +34,7 @@ from flowctl.client.handles import Approval, Handle, Trace, approvals_of, record
 from flowctl.client.local import Recipes, read_one
 from flowctl.client.local_schedules import with_schedules
 from flowctl.client.local_warnings import warn_once, warn_test
+from flowctl.client.runs import RunClient
 from flowctl.client.session import ClientSession
 from flowctl.client.tasks import converters_of
 from flowctl.client.values import (
@@ -418,7 +420,7 @@ class LocalFlow:
         pending = to_pending_call(socket, [message.id for message in messages])
         return _LocalHandle(self, pending, *(converters_of(task) if task else ()))
 
-    def _send_composition(self, composition: Composition[Any], key: str) -> Handle[Any]:
+    def _send_composition(self, composition: Composition[Any], options: SendOptions) -> Handle[Any]:
         with self._lock:
             self.load(app := app_of(composition))
             composed = canvas_of(self._control, composition, self._socket)
@@ -426,7 +428,7 @@ class LocalFlow:
                 self._control,
                 composed.program,
                 [payload(None)],
-                SendOptions(key=key, tags=composition.tags),
+                options,
                 network=app.name,
                 composed=composed,
             )
@@ -557,8 +559,11 @@ class _Dispatcher(sending.Dispatcher):
         value = payload_of(request)
         return flow._send(flow._socket(task), value, options, task)
 
-    def send_composition(self, composition: Composition[Any], key: str) -> Handle[Any]:
-        return self._flow._send_composition(composition, key)
+    def send_composition(
+        self, composition: Composition[Any], key: str, restart_failed: bool = False
+    ) -> Handle[Any]:
+        options = SendOptions(key=key, tags=composition.tags, restart_failed=restart_failed)
+        return self._flow._send_composition(composition, options)
 
     def handle(self, task: Task[..., Any], call_id: str) -> Handle[Any]:
         return _LocalHandle(self._flow, recorded_call(call_id), *converters_of(task))
@@ -573,6 +578,21 @@ class _Dispatcher(sending.Dispatcher):
                 flow._run()
 
         return ApprovalClient(approval, opening)
+
+    def run_client(self, app: App) -> RunClient:
+        flow = self._flow
+
+        @contextmanager
+        def opening() -> Iterator[Control]:
+            with flow._lock:
+                flow.load(app)
+                settings = dataclasses.replace(flow._control.settings, network=app.name)
+                try:
+                    yield dataclasses.replace(flow._control, settings=settings).for_user("python")
+                finally:  # a refused cancellation may have cancelled other runs
+                    flow._run()
+
+        return RunClient(app, opening, lambda call_id: _LocalHandle(flow, recorded_call(call_id)))
 
 
 def _for_test(spec: ProcessorSpec) -> ProcessorSpec:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import atexit
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -30,6 +30,7 @@ from flowctl.services.outages import needing_database, sending
 
 if TYPE_CHECKING:
     from flowctl.client.approvals import ApprovalClient
+    from flowctl.client.runs import RunClient
     from flowctl.portable.tasks.approvals import Approval
     from flowctl.services.control import Control
 
@@ -62,7 +63,9 @@ class ClusterDispatcher(Dispatcher):
         converters = converters_of(first.task)
         return [Handle(session, to_pending_call(record, [id_]), record, *converters) for id_ in ids]
 
-    def send_composition(self, composition: Composition[Any], key: str) -> Handle[Any]:
+    def send_composition(
+        self, composition: Composition[Any], key: str, restart_failed: bool = False
+    ) -> Handle[Any]:
         """Send a composition as a canvas; it is durable when this returns."""
         from flowctl.client.compositions import app_of, canvas_of  # their imports take time
 
@@ -73,15 +76,17 @@ class ClusterDispatcher(Dispatcher):
                 (pending,) = session.requester.send_canvases(
                     composed.program,
                     [payload(None)],
-                    SendOptions(key=key, tags=composition.tags),
+                    SendOptions(key=key, tags=composition.tags, restart_failed=restart_failed),
                     network=session.settings.network,
                     composed=composed,
                 )
         return Handle(session, pending, None, composition.result)
 
-    async def asend_composition(self, composition: Composition[Any], key: str) -> Handle[Any]:
+    async def asend_composition(
+        self, composition: Composition[Any], key: str, restart_failed: bool = False
+    ) -> Handle[Any]:
         """Do the same as `send_composition`, in a thread."""
-        return await in_thread(self.send_composition, composition, key)
+        return await in_thread(self.send_composition, composition, key, restart_failed)
 
     def call(self, request: Request) -> Any:
         """Send a call that requests a reply, and return its result."""
@@ -125,6 +130,16 @@ class ClusterDispatcher(Dispatcher):
             yield session.control, _find(session, approval)
 
         return ApprovalClient(approval, opening)
+
+    def run_client(self, app: App) -> RunClient:
+        """Return the object that finds, cancels and deletes the runs of an app."""
+        from flowctl.client.runs import RunClient  # its imports take time
+
+        return RunClient(
+            app,
+            lambda: nullcontext(self._session(app).control),
+            lambda call_id: Handle(self._session(app), recorded_call(call_id)),
+        )
 
     def django_tasks(self) -> Any:
         """Return the connection for `django.tasks`."""

@@ -189,7 +189,11 @@ def timeout_seconds(timeout: Duration | None) -> float | None:
 def options_of(request: Request) -> SendOptions:
     """Return the options for the call of a task; raises `InvalidInput`."""
     options = SendOptions(
-        key=request.key, delay=delay_seconds(request.delay), is_checked=True, tags=request.tags
+        key=request.key,
+        delay=delay_seconds(request.delay),
+        is_checked=True,
+        tags=request.tags,
+        restart_failed=request.restart_failed,
     )
     return options.with_urgency(request.priority, request.expires)
 

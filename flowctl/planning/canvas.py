@@ -343,6 +343,24 @@ def part_of(program: Node, path: Path) -> Path:
     return () if tolerant is None else path[: len(tolerant) + 1]
 
 
+def omitted_item(program: Node, path: Path) -> Path | None:
+    """Return the item of a map with `omit_cancelled` that a cancellation at a position ends.
+
+    >>> items = Parallel(branches=(Step(socket="a.x"), Step(socket="a.x")), omit_cancelled=True)
+    >>> omitted_item(Pipeline(steps=(items, Step(socket="b.y"))), (0, 1))
+    (0, 1)
+    """
+    node = program
+    item = None
+    for depth, index in enumerate(path):
+        if _takes_failure(node, index):
+            item = None
+        elif isinstance(node, Parallel) and node.omit_cancelled:
+            item = path[: depth + 1]
+        node = _child(node, index)
+    return item
+
+
 def parts_around(program: Node, path: Path) -> Iterator[Path]:
     """Yield all parts around a position, from the innermost to `()`."""
     while part := part_of(program, path):

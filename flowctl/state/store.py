@@ -46,6 +46,7 @@ if TYPE_CHECKING:
     from flowctl.state.calls.partitions import Partitions
     from flowctl.state.calls.previous_release import PreviousQueues
     from flowctl.state.calls.recent_failures import RecentFailures
+    from flowctl.state.calls.restarted_keys import RestartedKeys
     from flowctl.state.calls.retried_calls import RetriedCalls
     from flowctl.state.calls.reused_keys import ReusedKeys
     from flowctl.state.calls.run_branches import RunBranches
@@ -172,6 +173,8 @@ class Traffic:
     """Cancelled calls, canvases and runs."""
     keys: ReusedKeys = _repository("state.calls.reused_keys", "ReusedKeys")
     """Keys that are used again after a cancellation."""
+    restarts: RestartedKeys = _repository("state.calls.restarted_keys", "RestartedKeys")
+    """Keys that start again after a failure or a cancellation, if the send requests that."""
     retries: RetriedCalls = _repository("state.calls.retried_calls", "RetriedCalls")
     """Reopens calls whose messages are sent again."""
     recent_failures: RecentFailures = _repository("state.calls.recent_failures", "RecentFailures")

@@ -52,6 +52,7 @@ class Send(Struct, frozen=True, array_like=True):
     """Replaces its position in the ID of its call, if it does not wait for an outcome."""
     is_separate: bool = False
     """It starts a run, and takes nothing from its sender except the ID."""
+    restart_failed: bool = False
 
     def __post_init__(self) -> None:
         if self.tags:
@@ -102,9 +103,10 @@ def sent_calls(
             agent="",
             outputs=0,
         )
-        calls.setdefault(
-            call_id, (record, Outgoing(queue=queue, message=message, delay=send.delay))
-        )
+        outgoing = Outgoing(queue=queue, message=message, delay=send.delay)
+        if send.restart_failed:
+            outgoing = structs.replace(outgoing, restart_failed=True)
+        calls.setdefault(call_id, (record, outgoing))
     return list(calls.values())
 
 

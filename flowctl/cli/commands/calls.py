@@ -70,6 +70,13 @@ Key = Annotated[
     str,
     typer.Option("--key", help="Idempotency key: if it is already on record, nothing runs again."),
 ]
+RestartFailed = Annotated[
+    bool,
+    typer.Option(
+        "--restart-failed",
+        help="With --key, start again if the run of that key has failed or was cancelled.",
+    ),
+]
 IsAsync = Annotated[
     bool, typer.Option("--async", help="Print the call ID without waiting; see `flowctl result`.")
 ]
@@ -108,6 +115,7 @@ def call(
     arg: Arguments = None,
     timeout: Timeout = "",
     key: Key = "",
+    restart_failed: RestartFailed = False,
     priority: Priority = "",
     expires: Expires = None,
     tag: SentTags = None,
@@ -129,7 +137,8 @@ def call(
     timeout_seconds = seconds(timeout)
     if is_timed and (each or is_async or canvases.parse_canvas(socket)):
         raise InvalidInput("--timing needs one task and one call to wait for")
-    options = SendOptions(key=key).with_urgency(priority, expires).with_tags(tag)
+    options = SendOptions(key=key, restart_failed=restart_failed)
+    options = options.with_urgency(priority, expires).with_tags(tag)
     if each:
         if arg:
             raise InvalidInput("--each cannot be combined with --arg")
@@ -350,6 +359,7 @@ def send(
     each: Each = False,
     arg: Arguments = None,
     key: Key = "",
+    restart_failed: RestartFailed = False,
     delay: Annotated[
         str, typer.Option("--delay", help="Delay the delivery, for example by 30s.")
     ] = "",
@@ -379,7 +389,12 @@ def send(
     if broadcast and key:
         raise InvalidInput("a broadcast takes no --key", remedy="send to each task")
     with session.control_for_send() as control, item_writer("sent", session.flags) as show:
-        options = SendOptions(key=key, delay=seconds(delay), run_id=new_id() if broadcast else "")
+        options = SendOptions(
+            key=key,
+            delay=seconds(delay),
+            run_id=new_id() if broadcast else "",
+            restart_failed=restart_failed,
+        )
         options = options.with_urgency(priority, expires).with_tags(tag)
         sender = Sender(control, socket, canvas, show, options, broadcast)
         if arg:

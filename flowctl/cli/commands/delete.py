@@ -7,7 +7,7 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
-from flowctl.base.text.formatting import plural
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.completion import complete_address, complete_processor
 from flowctl.cli.frame.lazy import command_app
@@ -18,11 +18,12 @@ from flowctl.cli.frame.output import (
     show_done,
     warn_ignored,
 )
-from flowctl.cli.frame.parameters import Since, Yes
+from flowctl.cli.frame.parameters import Since, Tagged, Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.cli.frame.streams import write_stderr
-from flowctl.errors import InvalidInput
+from flowctl.errors import InvalidInput, Refused
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.tags import selector
 from flowctl.output.render.basics.kinds import address
 from flowctl.output.render.networks.changes import plan_text
 from flowctl.recipe.syntax.times import moment
@@ -51,14 +52,16 @@ Purge = Annotated[bool, typer.Option("--purge", help="Delete waiting messages, t
 Force = Annotated[
     bool,
     typer.Option(
-        "--force", help="Delete the object even if messages are waiting; they stay in their queues."
+        "--force",
+        help="Delete the object even if messages are waiting; they stay in their queues. "
+        "With --tag, also delete the other calls of shared runs.",
     ),
 ]
 
 
 @app.command(
     name="delete",
-    epilog="flowctl delete environment pr-17 --purge\nflowctl delete calls --before 30d",
+    epilog="flowctl delete environment pr-17 --purge\nflowctl delete calls --tag customer=17",
 )
 def delete(
     ctx: typer.Context,
@@ -78,17 +81,27 @@ def delete(
             autocompletion=complete_processor,
         ),
     ] = "",
+    tag: Tagged = None,
 ) -> None:
     """Delete apps, environments, recorded calls, agents or schedulers, or parts of a recipe.
 
     The parts are processors, sockets, plugs and deployments. To delete a task of an app, remove it
     from the code and apply the app. An environment is deleted with all its copies and their
     history, which cannot be undone.
+
+    `delete calls --tag` erases the records of the ended runs with these tags, with their dead
+    letters and large values. In a run that is shared with other work, only the tagged calls are
+    deleted.
     """
     session = session_of(ctx)
     targets = _environments(session, what) or address(what)
     # An empty ID, as from an unset variable, must not select all calls.
     is_all_calls = targets == [("call", "")] and len(what) == 1 and "/" not in what[0]
+    if tag:
+        _check_tagged(is_alone=is_all_calls and not (before or since or processor))
+        warn_ignored(session.flags, {"--purge": purge}, "on calls")
+        _delete_tagged(session, tag, force=force, yes=yes)
+        return
     if not is_all_calls:
         _check_named(targets, has_filters=bool(before or since or processor))
     for kind in dict.fromkeys(kind for kind, _ in targets):
@@ -148,6 +161,14 @@ def _check_named(targets: list[tuple[str, str]], *, has_filters: bool) -> None:
         )
 
 
+def _check_tagged(*, is_alone: bool) -> None:
+    if not is_alone:
+        raise InvalidInput(
+            "--tag selects calls, and takes no name and no other filter",
+            remedy="flowctl delete calls --tag NAME=VALUE",
+        )
+
+
 def _confirm(
     control: Control, session: Session, deletion: deletions.Deletion, *, yes: bool
 ) -> None:
@@ -157,6 +178,33 @@ def _confirm(
     for warning in deletion.warnings:
         print_message(session.flags, f"warning: {warning}")
     session.confirm(f"Delete {deletion.subject}?", yes=yes)
+
+
+def _delete_tagged(session: Session, tags: list[str], *, force: bool, yes: bool) -> None:
+    from flowctl.services.runs import tagged_deletions  # its imports take time
+
+    with session.control() as control:
+        deletion = tagged_deletions.prepare(control, selector(tags), force=force)
+        question = f"Delete {plural(deletion.count, 'recorded call')}"
+        if force and deletion.shared_runs:
+            question += f", including the other work of {plural(len(deletion.shared_runs), 'run')}"
+        if deletion.count:
+            print_message(session.flags, f"warning: {call_changes.KEYS_END}")
+            session.confirm(f"{question}?", yes=yes)
+        deleted = tagged_deletions.carry_out(control, deletion)
+    show_deleted(session.flags, "call", deleted.count)
+    if deleted.shared_runs:
+        print_message(
+            session.flags,
+            f"warning: the other calls of the shared runs {first_of(deleted.shared_runs)} are "
+            "kept, and may contain the data; --force deletes them, too",
+        )
+    if deleted.open_runs:
+        raise Refused(
+            f"the runs {first_of(deleted.open_runs)} keep their records, because they have not "
+            "ended or await a repair",
+            remedy="wait for them or use `flowctl cancel --tag`, and delete again",
+        )
 
 
 def _delete_calls(control: Control, session: Session, which: CallFilter, *, yes: bool) -> None:

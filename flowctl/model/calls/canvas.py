@@ -126,6 +126,11 @@ class Parallel(Struct, frozen=True, kw_only=True, tag_field="node", tag="paralle
     """With `keep`: whether the list lacks such a failure."""
     catch: bool = False
     """With `keep`: whether such a failure is caught, as by a `Guard`."""
+    omit_cancelled: bool = False
+    """Without `keep`: whether the list lacks a cancelled branch, which then closes no other one.
+
+    Such a branch contains no list, so it has no other open step.
+    """
 
 
 class Funnel(Struct, frozen=True, kw_only=True, tag_field="node", tag="funnel"):

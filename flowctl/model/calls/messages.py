@@ -174,8 +174,12 @@ class SendOptions(RunAttributes, frozen=True, kw_only=True):
     lifetime: float = 0.0
     """Seconds from the sending of each message until it expires; 0 for never."""
     tags: tuple[str, ...] = ()
+    restart_failed: bool = False
+    """The key starts a new call if its work has failed or was cancelled."""
 
     def __post_init__(self) -> None:
+        if self.restart_failed and not self.key:
+            raise InvalidInput("a send can restart failed work only with a key", remedy="add a key")
         try:
             str(self.key).encode()
         except UnicodeEncodeError:
@@ -390,6 +394,8 @@ class Outgoing(Struct, frozen=True, kw_only=True):
     publisher: str = ""
     """In the outbox: the worker process that has written it, and publishes it unless it dies."""
     delay: float = 0.0
+    restart_failed: bool | UnsetType = UNSET
+    """Only for a send of a function with this option; the commit of the sender applies it."""
 
     def as_repeat(self) -> Outgoing:
         """Return it flagged as a repeat: its receiver first checks whether the call was done."""

@@ -36,6 +36,8 @@ if TYPE_CHECKING:
     from flowctl.portable.tasks.compositions import Receiver, SingleReceiver
     from flowctl.portable.tasks.handles import Handle
     from flowctl.portable.tasks.options import AppOptions, PlugOptions, ProcessorKeys, TaskOptions
+    from flowctl.portable.tasks.pending_approvals import Tags
+    from flowctl.portable.tasks.runs import DeletedCalls, Run
 
     P = ParamSpec("P")
 else:
@@ -57,6 +59,7 @@ _OF_CELERY = {
 }
 _INSTEAD_IN_STEP = {
     "key": "give it to the send of the composition: .send(key=...)",
+    "restart_failed": "give it to the send of the composition, with its key",
     "timeout": "use `deadline`, or limit the wait for the composition: .call(timeout=...)",
     "expires": "use `deadline`",
     "tags": "give them to the composition that a program sends: .options(tags=...).send()",
@@ -121,6 +124,7 @@ class Sender(Composable[P, R]):
         tags: Mapping[str, object] | None = None,
         separate: bool | None = None,
         deadline: float | str | timedelta | datetime | None = None,
+        restart_failed: bool | None = None,
     ) -> Sender[P, R]:
         """Return a sender with options; the task itself is unchanged.
 
@@ -129,7 +133,8 @@ class Sender(Composable[P, R]):
         itself continues. Later calls of the run inherit the `priority`. A call that has not started
         when it `expires` fails. A batch function names with `parent` which of its calls sends.
         `tags` such as `{"order": 4711}` are added to the run, for `flowctl find`. In a task,
-        `separate` starts a new run instead of continuing that of the sender.
+        `separate` starts a new run instead of continuing that of the sender. With
+        `restart_failed`, the key starts a new call if its run has failed or was cancelled.
 
         A step of a composition can have `delay`, `priority` and `deadline`; only a step has the
         last. See `Composition.options`.
@@ -149,6 +154,7 @@ class Sender(Composable[P, R]):
             "expires": expires,
             "separate": separate,
             "deadline": deadline,
+            "restart_failed": restart_failed,
         }
         if tags is not None:
             given["tags"] = add_tags(self._options.get("tags", ()), tags)
@@ -285,6 +291,8 @@ class Sender(Composable[P, R]):
                 f"{name}(): only a composition can have a `deadline`; send or return "
                 f"{name}.options(deadline=...).s(...), a composition of one step"
             )
+        if self._options.get("restart_failed") and not self._options.get("key"):
+            raise TypeError(f"{self._task.name}(): `restart_failed` needs a `key`")
         return self._options
 
     def _later_request(self, value: Any) -> sending.Request:
@@ -347,9 +355,22 @@ class Task(Sender[P, R]):
         is_batch = "batch" in self.recipe_keys
         return Signature(self.function, int(self.takes_context), is_batch=is_batch)
 
-    def handle(self, call_id: str) -> Handle[R]:
-        """Return the handle of a call of this task, which any process may have sent."""
+    def handle(self, call_id: str = "", *, key: str = "") -> Handle[R]:
+        """Return the handle of a call of this task, which any process may have sent.
+
+        Give the ID of the call, or the `key` of its send. If no call has that key, the `status` of
+        the handle is `unknown`.
+        """
+        if call_id and key:
+            raise TypeError(f"{self.name}.handle() takes either the ID of a call or a `key`")
+        if key:
+            call_id = sending.dispatcher().run_client(self.app).id_of_key(self, key)
         return sending.dispatcher().handle(self, call_id)  # type: ignore[no-any-return]
+
+    async def ahandle(self, *, key: str) -> Handle[R]:
+        """Return the same as `handle(key=...)`, without blocking the event loop."""
+        client = sending.dispatcher().run_client(self.app)
+        return await client.in_thread(lambda: self.handle(key=key))  # type: ignore[no-any-return]
 
 
 if TYPE_CHECKING:
@@ -626,6 +647,55 @@ class App:
         """
         self.hooks.around_call.append(_checked_hook(hook, "context"))
         return hook
+
+    def list_runs(
+        self, tags: Tags | None = None, *, status: str | Iterable[str] = (), limit: int = 100
+    ) -> list[Run]:
+        """Return the newest runs with all these tags, each with its handle.
+
+        Tags are `{"order": 4711}` or `"order=4711"`. A text such as `"order-17"` matches a key, or
+        the value of any tag. `status="open"` selects the runs that have not ended.
+        """
+        return sending.dispatcher().run_client(self).list_runs(tags, status, limit)  # type: ignore[no-any-return]
+
+    async def alist_runs(
+        self, tags: Tags | None = None, *, status: str | Iterable[str] = (), limit: int = 100
+    ) -> list[Run]:
+        """Return the same as `list_runs`, without blocking the event loop."""
+        client = sending.dispatcher().run_client(self)
+        return await client.in_thread(client.list_runs, tags, status, limit)  # type: ignore[no-any-return]
+
+    def cancel_runs(self, tags: Tags, *, force: bool = False) -> list[str]:
+        """Cancel the work with these tags, and return the IDs of its runs; none if nothing is open.
+
+        A run whose first call has the tags is cancelled as a whole. In other runs, only the tagged
+        calls and what follows from them are cancelled, unless `force` is set.
+
+        Raises:
+            Refused: other work of a run would end too. That run continues; the rest is cancelled.
+        """
+        return sending.dispatcher().run_client(self).cancel_runs(tags, force)  # type: ignore[no-any-return]
+
+    async def acancel_runs(self, tags: Tags, *, force: bool = False) -> list[str]:
+        """Do the same as `cancel_runs`, without blocking the event loop."""
+        client = sending.dispatcher().run_client(self)
+        return await client.in_thread(client.cancel_runs, tags, force)  # type: ignore[no-any-return]
+
+    def delete_calls(self, tags: Tags, *, force: bool = False) -> DeletedCalls:
+        """Delete the records of the ended runs with these tags, with their large values.
+
+        Of a run that also has other work, only the tagged calls are deleted, unless `force` is set.
+        The result names the runs that keep records. A deletion cannot be undone.
+
+        Raises:
+            Denied: the account lacks the right `operate`, or may not read payloads.
+        """
+        return sending.dispatcher().run_client(self).delete_calls(tags, force)  # type: ignore[no-any-return]
+
+    async def adelete_calls(self, tags: Tags, *, force: bool = False) -> DeletedCalls:
+        """Do the same as `delete_calls`, without blocking the event loop."""
+        client = sending.dispatcher().run_client(self)
+        return await client.in_thread(client.delete_calls, tags, force)  # type: ignore[no-any-return]
 
     def close(self) -> None:
         """Close the connections, as the end of the program does; the next send opens them again."""

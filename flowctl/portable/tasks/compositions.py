@@ -30,6 +30,7 @@ from flowctl.portable.tasks.steps import (
     check_size,
     in_parallel,
     in_series,
+    omitting_cancelled,
     with_handler,
 )
 from flowctl.portable.tasks.tags import add_tags
@@ -166,28 +167,37 @@ class Composition(Generic[R_co]):
         changed.tags = add_tags(self.tags, tags)
         return changed
 
-    def send(self, *, key: str = "") -> Handle[R_co]:
+    def send(self, *, key: str = "", restart_failed: bool = False) -> Handle[R_co]:
         """Send it without waiting.
 
-        It is durable when this returns; all sends with one `key` run it once.
+        It is durable when this returns; all sends with one `key` run it once. With
+        `restart_failed`, the key starts it again if its run has failed or was cancelled.
         """
-        return sending.dispatcher().send_composition(self, key)  # type: ignore[no-any-return]
+        return sending.dispatcher().send_composition(self, key, restart_failed)  # type: ignore[no-any-return]
 
     def call(
-        self, *, key: str = "", timeout: float | str | timedelta | datetime | None = None
+        self,
+        *,
+        key: str = "",
+        restart_failed: bool = False,
+        timeout: float | str | timedelta | datetime | None = None,
     ) -> R_co:
         """Send it, wait, and return its result; raises `CallFailed` or `TimedOut`."""
-        return self.send(key=key).result(timeout)
+        return self.send(key=key, restart_failed=restart_failed).result(timeout)
 
-    async def asend(self, *, key: str = "") -> Handle[R_co]:
+    async def asend(self, *, key: str = "", restart_failed: bool = False) -> Handle[R_co]:
         """Do the same as `send`, without blocking the event loop."""
-        return await sending.dispatcher().asend_composition(self, key)  # type: ignore[no-any-return]
+        return await sending.dispatcher().asend_composition(self, key, restart_failed)  # type: ignore[no-any-return]
 
     async def acall(
-        self, *, key: str = "", timeout: float | str | timedelta | datetime | None = None
+        self,
+        *,
+        key: str = "",
+        restart_failed: bool = False,
+        timeout: float | str | timedelta | datetime | None = None,
     ) -> R_co:
         """Do the same as `call`, without blocking the event loop."""
-        return await (await self.asend(key=key)).aresult(timeout)
+        return await (await self.asend(key=key, restart_failed=restart_failed)).aresult(timeout)
 
 
 class Composable(ABC, Generic[P, R]):
@@ -223,18 +233,22 @@ class Composable(ABC, Generic[P, R]):
         values: Iterable[T],
         *,
         on_failure: Literal["fail", "omit"] = "fail",
+        omit_cancelled: bool = False,
     ) -> Composition[list[S]]: ...
     @overload
     def map(
         self: SingleReceiver[T, S], values: Iterable[T], *, on_failure: Literal["keep"]
     ) -> Composition[list[S | Failure]]: ...
-    def map(self, values: Iterable[Any], *, on_failure: str = "fail") -> Composition[list[Any]]:
+    def map(
+        self, values: Iterable[Any], *, on_failure: str = "fail", omit_cancelled: bool = False
+    ) -> Composition[list[Any]]:
         """Return a call for each value.
 
         They run in parallel, and the result is the list of their results, in order.
 
         With `on_failure="omit"`, the list lacks the results of failed calls. With `"keep"`, it
-        has a `Failure` in their place.
+        has a `Failure` in their place. With `omit_cancelled`, the list lacks only the items that
+        are cancelled; a failed item still fails the map until its retry succeeds.
         """
         from flowctl.portable.converters.conversion import list_of  # its imports take time
 
@@ -247,6 +261,8 @@ class Composable(ABC, Generic[P, R]):
         result, app = step.outline
         items = (_call_for_item(step, index, value) for index, value in enumerate(values))
         tree = in_parallel((item.as_part() for item in items), on_failure=on_failure)
+        if omit_cancelled:
+            tree = omitting_cancelled(tree)
         return Composition(tree, list_of(_in_list(result, on_failure)), app)
 
     def catch(

@@ -58,6 +58,8 @@ class Request(NamedTuple):
     """Whether it has only one argument, which waits for the others in the join of the task."""
     separate: bool = False
     """In a task: whether it starts a new run."""
+    restart_failed: bool = False
+    """Whether the key starts a new call if its work has failed or was cancelled."""
 
 
 def with_positions(requests: Sequence[Request]) -> list[Request]:
@@ -82,15 +84,17 @@ class Dispatcher(ABC):
         """Send calls of one task with the same options; each has its position in the key."""
         return [self.send(request) for request in with_positions(requests)]
 
-    def send_composition(self, composition: Any, key: str) -> Any:
+    def send_composition(self, composition: Any, key: str, restart_failed: bool = False) -> Any:
         """Send a `Composition`, and return an object like `Handle`."""
         raise RuntimeError(
             "a composition cannot be sent from here; a task returns it instead, and gets its result"
         )
 
-    async def asend_composition(self, composition: Any, key: str) -> Any:
+    async def asend_composition(
+        self, composition: Any, key: str, restart_failed: bool = False
+    ) -> Any:
         """Do the same as `send_composition`; a dispatcher that blocks replaces this."""
-        return self.send_composition(composition, key)
+        return self.send_composition(composition, key, restart_failed)
 
     def handle(self, task: Any, call_id: str) -> Any:
         """Return the handle of an earlier call of a task."""
@@ -100,6 +104,13 @@ class Dispatcher(ABC):
         """Return the object that lists and decides the calls of an `Approval`."""
         raise RuntimeError(
             f"the approval {approval.name} cannot be listed or decided from here; "
+            "do it in a program or a test, not in a task"
+        )
+
+    def run_client(self, app: Any) -> Any:
+        """Return the object that finds, cancels and deletes the runs of an `App`."""
+        raise RuntimeError(
+            f"the runs of {app.name} cannot be found, cancelled or deleted from here; "
             "do it in a program or a test, not in a task"
         )
 

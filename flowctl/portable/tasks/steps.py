@@ -70,6 +70,7 @@ class Branches(NamedTuple):
     depth: int
     on_failure: str
     """What a failed part does: `fail` the whole, or `omit` or `keep` its place in the list."""
+    omit_cancelled: bool = False
 
 
 class Guard(NamedTuple):
@@ -127,6 +128,33 @@ def in_parallel(parts: Iterable[Part], *, on_failure: str = "fail") -> Branches:
     depth = max((part.depth + 1 for part in branches), default=0)
     check_depth(depth)
     return Branches(tuple(branches), size, depth, on_failure)
+
+
+def omitting_cancelled(items: Branches) -> Branches:
+    """Return the items of a map, of which a cancelled one leaves the list and lets the others run.
+
+    Raises:
+        TypeError: the map keeps failures, or an item has several branches.
+    """
+    if items.on_failure == "keep":
+        raise TypeError(
+            'map(): on_failure="keep" has a Failure in the place of a cancelled item; '
+            "remove it, or `omit_cancelled`"
+        )
+    if items.on_failure == "omit":
+        return items
+    if any(map(_has_branches, items.parts[:1])):  # all items have the same form
+        raise TypeError(
+            "map(): with `omit_cancelled`, an item cannot contain parallel(); "
+            "map a task that returns that composition"
+        )
+    return items._replace(omit_cancelled=True)
+
+
+def _has_branches(part: Part) -> bool:
+    if isinstance(part, Step):
+        return False
+    return isinstance(part, Branches) or any(map(_has_branches, part.parts))
 
 
 def with_handler(body: Part, handler: Part, *, always: bool) -> Guard:
@@ -222,6 +250,7 @@ def _pattern(part: Series | Branches | Guard | Deadline, inner: list[Any]) -> di
         "keep": part.on_failure != "fail",
         "omit": part.on_failure == "omit",
         "catch": part.on_failure == "keep",
+        **({"omit_cancelled": True} if part.omit_cancelled else {}),
     }
 
 

@@ -148,7 +148,7 @@ def prepare(
     payloads = sendable(control, home_network, payloads)
     now = control.clock.now()
     reply_to = control.broker.reply_address(home_network) if expects_reply else ""
-    ids = _ids(control, home_network, options.key, range(first, first + len(payloads)))
+    ids = _ids(control, home_network, options, range(first, first + len(payloads)))
     name = COMPOSITION if isinstance(program, Guard | Deadline) else name_of(program)
     attributes = run_attributes(options)
     canvases = [
@@ -191,11 +191,16 @@ def _given_tags(
     return [row for root in roots for row in given_rows(root, network, name)]
 
 
-def _ids(control: Control, network: str, key: str, positions: range) -> list[CallId]:
+def _ids(control: Control, network: str, options: SendOptions, positions: range) -> list[CallId]:
     """Return the IDs of new canvases; a key determines them."""
+    key = options.key
     scope = control.store.renaming.history().network_scope(network) if key else network
     ids = call_ids(f"{scope}.canvas", key, positions)
-    return keys.latest_ids(control, network, key, ids)
+    latest = keys.latest_ids(control, network, key, ids)
+    if not options.restart_failed:
+        return latest
+    control.may_write(Right.SEND, network)
+    return keys.restarted_ids(control, network, ids)
 
 
 def start(control: Control, prepared: PreparedCanvases) -> Committed:

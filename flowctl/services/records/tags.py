@@ -135,8 +135,16 @@ def matches(
         return []
     network = scope(control)
     matched = control.store.tags.matches(selector, network, limit)
-    if matched or not in_queues or len(selector) > 1 or split_term(selector[0])[0]:
+    if matched or not in_queues:
         return matched
+    return queued_matches(control, selector, network, limit)
+
+
+def queued_matches(control: Control, selector: Selector, network: str, limit: int) -> list[Match]:
+    """Return the queued messages whose key is the only value of a selector."""
+    if len(selector) > 1 or split_term(selector[0])[0]:
+        return []
+    matched: list[Match] = []
     with suppress(Denied, Unavailable):
         matched = list(_queued_keys(control, selector[0], network))
     # A worker may have taken the message meanwhile.

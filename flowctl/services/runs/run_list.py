@@ -68,6 +68,12 @@ class RunPage(NamedTuple):
     queued: str = ""
     """A note about the queued runs that are not listed."""
 
+    @property
+    def notes(self) -> list[str]:
+        """The reasons why matching runs may be missing."""
+        notes = (CUT if self.is_cut else "", "" if self.has_more else self.queued)
+        return [note for note in notes if note]
+
 
 def newest(control: Control, run_filter: RunFilter, rows: int) -> RunPage:
     """Return up to `rows` runs; the run with the newest call is first."""
@@ -161,6 +167,10 @@ class _Search:
             stored = self._control.store.tags
             matches = stored.matches(
                 call_filter.tags, call_filter.network, limit + 1, call_filter.until
+            )
+            # The key of a queued call is in no table.
+            matches = matches or tags.queued_matches(
+                self._control, call_filter.tags, call_filter.network, limit
             )
             self._matches = {match.run_id: match for match in matches}
             if not has_other_index or len(matches) <= limit:

@@ -13,7 +13,7 @@ from flowctl.model.calls.canvas import Canvas, node_id
 from flowctl.model.calls.pointers import Path, Pointer, read_pointer
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
-from flowctl.planning.canvas import part_of, pointer_of
+from flowctl.planning.canvas import omitted_item, part_of, pointer_of
 from flowctl.services.control import Control
 
 
@@ -56,7 +56,7 @@ def _closed_parts(
 ) -> Iterator[tuple[Pointer, Path]]:
     """Yield the position of a final failure and the part that it closes, from the inside out."""
     while step and (canvas := canvases.get(step.canvas)):
-        part = part_of(canvas.program, step.path)
+        part = omitted_item(canvas.program, step.path) or part_of(canvas.program, step.path)
         yield step, part
         step = None if part else canvas.outer_pointer
 

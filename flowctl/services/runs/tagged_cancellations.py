@@ -8,6 +8,7 @@ rules.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Sequence
 from contextlib import suppress
 
@@ -19,20 +20,31 @@ from flowctl.errors import Denied, InvalidInput, NotFound, Refused, StateDenied,
 from flowctl.model.calls.call_queries import CallFilter, Cancelled
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.pointers import read_pointer
-from flowctl.model.calls.tags import Selector, Tag, split_term
+from flowctl.model.calls.tags import Selector, Tag
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning import tagged_calls
 from flowctl.services.calls import calls, cancellations
 from flowctl.services.control import Control
-from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog
 from flowctl.services.records import call_descent, call_selectors
-from flowctl.services.runs import removed_failures, run_cancellations, sibling_steps
+from flowctl.services.runs import (
+    queued_item_tags,
+    removed_failures,
+    run_cancellations,
+    sibling_steps,
+)
+
+log = logging.getLogger("flowctl")
 
 MOST_RUNS = 10_000
 """Runs that may match the selector of a cancellation."""
 _BROKER_TIMEOUT = 2.0
+_NOTHING_CANCELLED = "nothing was cancelled: "
+
+
+class NothingToCancel(Refused):
+    """All work with the tags has ended."""
 
 
 class OpenRun(Struct, frozen=True, kw_only=True):
@@ -75,6 +87,50 @@ def cancel(
     return run_cancellations.run_outcomes(control, requested, silent)
 
 
+def cancel_own_work(
+    control: Control, selector: Selector, *, force: bool = False
+) -> list[Cancelled]:
+    """Cancel the tagged calls of each open run, or with `force` the whole runs; maybe none.
+
+    Raises:
+        Refused: other work of a run would end too. The calls of the other runs are cancelled.
+    """
+    refusals: list[Refused] = []
+    requested: list[Cancelled] = []
+    runs: list[OpenRun] = []
+    with suppress(NotFound, NothingToCancel):
+        runs = open_runs(control, selector)
+    if warning := unread_warning(control, selector, runs):
+        log.warning("%s", warning)
+    for run in runs:
+        try:
+            if force:
+                requested.append(cancellations.request_run(control, run.id))
+            else:
+                _refuse_mixed(run)
+                refuse_tagged(control, [run])
+                requested.append(_request_tagged_of(control, run, runs))
+        except Refused as refusal:
+            reason = refusal.message.removeprefix(_NOTHING_CANCELLED)
+            refusals.append(Refused(f"run {run.id} continues: {reason}", remedy=refusal.remedy))
+    requested = [outcome for outcome in requested if _has_effect(outcome)]
+    silent = cancellations.await_workers(control, requested) if requested else ()
+    outcomes = run_cancellations.run_outcomes(control, requested, silent)
+    if refusals:
+        message = first_of([refusal.message for refusal in refusals])
+        cancelled = f"; the work in {plural(len(outcomes), 'other run')} was cancelled"
+        raise Refused(message + cancelled * bool(outcomes), remedy=refusals[0].remedy)
+    return outcomes
+
+
+def _refuse_mixed(run: OpenRun) -> None:
+    if run.has_others_in_tagged:
+        raise Refused(
+            f"its tagged calls also have the work of {other_work([run])}",
+            remedy="set `force` to cancel the whole run",
+        )
+
+
 def other_work(runs: Sequence[OpenRun]) -> str:
     """Return what the selector does not name, but ends with these runs; empty if nothing."""
     others = list(dict.fromkeys(text for run in runs for text in run.others))
@@ -99,15 +155,15 @@ def refuse_tagged(control: Control, runs: Sequence[OpenRun]) -> None:
     for run in runs:
         if run.tagged is None:
             raise Refused(
-                f"nothing was cancelled: an earlier release has tagged run {run.id}, "
+                f"{_NOTHING_CANCELLED}an earlier release has tagged run {run.id}, "
                 "without its calls",
                 remedy=f"cancel them by their IDs: flowctl trace {run.id}",
             )
         if reason := _effect_on_steps(control, run.calls, run.tagged):
             raise Refused(
-                f"nothing was cancelled: a tagged call is a step of a composition, and {reason}",
+                f"{_NOTHING_CANCELLED}a tagged call is a step of a composition, and {reason}",
                 remedy=f"cancel the whole run: flowctl cancel --run {run.id}; an item ends alone "
-                'only in a map with on_failure="keep" or "omit"',
+                'only in a map with omit_cancelled=True, or with on_failure="keep" or "omit"',
             )
 
 
@@ -134,6 +190,7 @@ def open_runs(control: Control, selector: Selector) -> list[OpenRun]:
     control.refuse_readonly()
     if not selector:
         raise InvalidInput("no tag given", remedy="give a tag such as order=4711")
+    queued_item_tags.record(control, selector)
     run_ids = call_selectors.run_ids(control, CallFilter(tags=selector), MOST_RUNS + 1)
     if len(run_ids) > MOST_RUNS:
         raise Refused(f"more than {MOST_RUNS:,} runs match", remedy="add another tag")
@@ -146,7 +203,7 @@ def open_runs(control: Control, selector: Selector) -> list[OpenRun]:
         for run in _open_runs_from(control, run_id, keyed_calls, matching):
             open_by_id[run.id] = _combined(open_by_id[run.id], run) if run.id in open_by_id else run
     if not open_by_id:
-        raise Refused(
+        raise NothingToCancel(
             f"nothing to cancel: {plural(len(run_ids), 'run')} with this tag ended already",
             remedy=unread_warning(control, selector, ()),
         )
@@ -155,12 +212,8 @@ def open_runs(control: Control, selector: Selector) -> list[OpenRun]:
 
 def unread_warning(control: Control, selector: Selector, runs: Sequence[OpenRun]) -> str:
     """Return a warning of waiting calls whose inputs may have the tags; empty if none waits."""
-    names = {split_term(term)[0] for term in selector}
-    sockets = {
-        socket.queue: socket.name
-        for socket in control.store.flows.sockets(scope(control))
-        if socket.spec.tags and ("" in names or not names.isdisjoint(socket.spec.tags))
-    }
+    tagging = queued_item_tags.tagging_sockets(control, selector)
+    sockets = {socket.queue: socket.name for socket in tagging}
     with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
         depths = backlog.depths(control, sockets)
         waiting = {sockets[queue]: depth.ready + depth.delayed for queue, depth in depths.items()}
@@ -208,7 +261,7 @@ def _open_runs_from(
     receivers = [row for id_ in runs for row in control.store.tags.receivers(id_)]
     with_key = {run_id, *(call.id for call in traced)} & set[str]().union(*keyed_calls.values())
     others = tagged_calls.other_tags({tag for tag, _ in receivers}, tuple(keyed_calls))
-    tagged = _tagged(
+    tagged = find_tagged(
         control, traced, receivers, {term: with_key & ids for term, ids in keyed_calls.items()}
     )
     is_mixed = any(
@@ -227,7 +280,7 @@ def _open_runs_from(
     ]
 
 
-def _tagged(
+def find_tagged(
     control: Control,
     traced: Sequence[Call],
     receivers: Sequence[tuple[Tag, str]],
@@ -261,16 +314,17 @@ def request_tagged(control: Control, runs: Sequence[OpenRun]) -> list[Cancelled]
         Refused: all have ended, or `refuse_tagged` applies.
     """
     refuse_tagged(control, runs)
-    requested = [
-        cancellations.request_run(control, run.id)
-        if run.id in (run.tagged or ())
-        else _request_calls(control, run, runs)
-        for run in runs
-    ]
+    requested = [_request_tagged_of(control, run, runs) for run in runs]
     effective = [outcome for outcome in requested if _has_effect(outcome)]
     if not effective:
         raise Refused("nothing to cancel: the calls with this tag ended already")
     return effective
+
+
+def _request_tagged_of(control: Control, run: OpenRun, all_runs: Sequence[OpenRun]) -> Cancelled:
+    if run.id in (run.tagged or ()):
+        return cancellations.request_run(control, run.id)
+    return _request_calls(control, run, all_runs)
 
 
 def _has_effect(outcome: Cancelled) -> bool:

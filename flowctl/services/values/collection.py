@@ -9,8 +9,8 @@ workers delete its content.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from datetime import datetime, timedelta
 from functools import cache, partial
 
@@ -101,6 +101,28 @@ def collect_now(control: Control) -> int:
         return delete_expired(control)
     _pause(control)
     return collect(control, control.clock.now())
+
+
+@contextmanager
+def deleting_released(control: Control) -> Iterator[None]:
+    """Delete the values whose last references the `with` block deletes; that takes some seconds.
+
+    If this account cannot search all references, the scheduler deletes the values later.
+    """
+    values = control.store.values
+    used_before = values.referenced() if _may_search(control) else set()
+    yield
+    released = used_before and used_before - values.referenced()
+    if not released:
+        return
+    with suppress(BrokerUnavailable):
+        # As in `collect`: workers report the values that they hold between the searches.
+        _search(control)
+        first_search = control.clock.now()
+        _pause(control)
+        unused = [value.id for value in _search(control) if value.id in released]
+        values.expire(unused, first_search)
+        delete_expired(control)
 
 
 def contents_outside(control: Control) -> list[tuple[ValueStore, StoredValue]]:

@@ -36,12 +36,14 @@ from flowctl.model.calls.values import NULL, Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import (
+    Arrive,
     Break,
     at,
     complete_child,
     complete_list,
     completed_branch,
     enter,
+    omitted_item,
     part_of,
     pointer_of,
 )
@@ -62,6 +64,7 @@ from flowctl.state.calls.canvas_rows import (
     CanvasCache,
     CanvasRows,
     LockedCanvas,
+    inside,
     slot_id,
 )
 from flowctl.state.calls.outbox import load_unsent, put
@@ -257,7 +260,7 @@ class Canvases:
         ]
         # First, so that the other steps of this commit start nothing in the closed parts.
         Closing(self.rows, WITH_OUTER).after_final_failures(
-            (locked[step.pointer.canvas], step.pointer.path)
+            (locked[step.pointer.canvas], step.pointer.path, _has_failed_with(step, BY_USER.type))
             for step in steps
             if _is_final(locked[step.pointer.canvas], step)
         )
@@ -310,7 +313,14 @@ class Canvases:
         tree = canvas.tree
         path = step.pointer.path
         changes.touch(tree, path, step.owner)
-        if isinstance(step.outcome, Failure):
+        item = omitted_item(tree.program, path) if _has_failed_with(step, BY_USER.type) else None
+        if item and not canvas.is_closed_at(item):
+            self.rows.end_patterns(tree.id, item, CallStatus.CANCELLED, changes.now)
+            for table in (CanvasNodeRow, CanvasSlotRow):
+                delete(self._database, table, *inside(table, tree.id, item))
+            omission = Arrive(item[:-1], item[-1], Value(b""), is_failure=True)
+            changes.follow(tree, [omission], step.call, step.owner)
+        elif isinstance(step.outcome, Failure):
             failure = step.outcome
             if not tree.is_composition:
                 failure = structs.replace(failure, step=UNSET)

@@ -18,7 +18,7 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.pointers import Path, Pointer, path_text, read_pointer
 from flowctl.model.ids import CallId, alone, steps_of, with_dropped_steps
 from flowctl.model.states import CallStatus
-from flowctl.planning.canvas import at, last_positions, part_of
+from flowctl.planning.canvas import at, last_positions, omitted_item, part_of
 from flowctl.state.calls import previous_release, returning_steps
 from flowctl.state.calls.canvas_rows import (
     AFTER_DEADLINE,
@@ -63,13 +63,16 @@ class Closing:
         """Close a whole canvas. That is a final failure for the canvases around it."""
         self._close_inner([canvas])
         if outer := self._outer_step(canvas):
-            self._close_outwards(*outer)
+            self._close_outwards(*outer, is_cancelled=True)
         self._store_closed()
 
-    def after_final_failures(self, steps: Iterable[tuple[LockedCanvas, Path]]) -> None:
-        """Close the other branches, up to the parts that omit, keep or catch these failures."""
-        for canvas, path in steps:
-            self._close_outwards(canvas, path)
+    def after_final_failures(self, steps: Iterable[tuple[LockedCanvas, Path, bool]]) -> None:
+        """Close the other branches, up to the parts that omit, keep or catch these failures.
+
+        Each position comes with whether its failure is a cancellation.
+        """
+        for canvas, path, is_cancelled in steps:
+            self._close_outwards(canvas, path, is_cancelled=is_cancelled)
         self._store_closed()
 
     def after_deadline(self, canvas: LockedCanvas, path: Path) -> None:
@@ -87,8 +90,12 @@ class Closing:
         bump_revision(self._rows.database)
         drop(self._rows.database, [*sorted(keys), alone(node_id(tree.id, path))])
 
-    def _close_outwards(self, canvas: LockedCanvas, path: Path) -> None:
+    def _close_outwards(
+        self, canvas: LockedCanvas, path: Path, *, is_cancelled: bool = False
+    ) -> None:
         while not canvas.is_closed_at(path):
+            if is_cancelled and omitted_item(canvas.tree.program, path):
+                return
             part = part_of(canvas.tree.program, path)
             if self._rows.active_branches(canvas.tree.id, part) > 1:
                 self._close_part(canvas, part, path)
@@ -157,6 +164,15 @@ class Closing:
             keys.append(steps_of(tree.id, path_text(part)))
         bump_revision(self._rows.database)
         drop(self._rows.database, [*dict.fromkeys(keys)])
+
+
+def omitting_canvas(rows: CanvasRows, step: Pointer | None) -> LockedCanvas | None:
+    """Return the canvas whose map omits an item if this step is cancelled, at any depth."""
+    while step and (canvas := rows.lock([step.canvas]).get(step.canvas)):
+        if item := omitted_item(canvas.tree.program, step.path):
+            return None if canvas.is_closed_at(item) else canvas
+        step = None if part_of(canvas.tree.program, step.path) else canvas.tree.outer_pointer
+    return None
 
 
 def has_final_failure(canvas: LockedCanvas) -> bool:

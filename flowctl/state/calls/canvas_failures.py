@@ -21,7 +21,7 @@ from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import pointer_of
 from flowctl.state.calls import previous_release
-from flowctl.state.calls.canvas_closing import Closing, has_final_failure
+from flowctl.state.calls.canvas_closing import Closing, has_final_failure, omitting_canvas
 from flowctl.state.calls.canvas_deadlines import renew_deadlines
 from flowctl.state.calls.canvas_rows import CANCELLED, CanvasRows, LockedCanvas
 from flowctl.state.db.bulk_sql import chunks
@@ -105,6 +105,19 @@ class CanvasFailures:
         self.reopen(self._supersede_reports(canvas))
         return canvas.outer
 
+    def omitted_steps(self, calls: Sequence[str]) -> list[Breakage]:
+        """Return where those of these failed calls are whose map omits them if they are cancelled.
+
+        A map that is itself among the calls ends with them instead.
+        """
+        return [
+            breakage
+            for breakage in self.breakages((), calls)
+            if (canvas := omitting_canvas(self._rows, breakage.pointer))
+            and canvas.tree.id not in calls
+            and not self._rows.has_failure(breakage.cause, ())  # it only fails with its own steps
+        ]
+
     def give_up(self, steps: Sequence[str]) -> None:
         """End the other branches of running canvases, since these failed steps get no retry."""
         is_running = cache(self._rows.has_open_steps)  # closing ends no branch
@@ -115,7 +128,7 @@ class CanvasFailures:
                 if is_running(pointer.canvas):
                     position = _at_position(canvas.tree, [pointer.path])
                     update(self._database, CanvasFailureRow, position, failure=BY_USER)
-                    failed.append((canvas, pointer.path))
+                    failed.append((canvas, pointer.path, True))
                     break
                 pointer = read_pointer(canvas.tree.outer)
         Closing(self._rows, CANCELLED).after_final_failures(failed)

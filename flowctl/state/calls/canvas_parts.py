@@ -21,7 +21,7 @@ from flowctl.planning.canvas import (
     parts_around,
 )
 from flowctl.planning.canvas_transaction import CanvasChanges
-from flowctl.state.calls.canvas_closing import REASONS
+from flowctl.state.calls.canvas_closing import REASONS, omitting_canvas
 from flowctl.state.calls.canvas_ends import CanvasEnds
 from flowctl.state.calls.canvas_rows import (
     AFTER_DEADLINE,
@@ -70,10 +70,18 @@ class FailedParts:
             elif self._canvas.closed.get("") in FROM_OUTSIDE:
                 self._ends.end_cancelled(tree, owner)
             else:
-                cause, failure = self._failure_of(part)
-                self._ends.fail(tree, failure, cause, owner)
+                self._fail(owner)
         if self._forgotten:
             self._save_without_forgotten()
+
+    def _fail(self, owner: CallId) -> None:
+        """End the canvas with its failure; with a cancelled step, an omitted item is cancelled."""
+        tree = self._tree
+        cause, failure = self._failure_of(())
+        if failure.reason == BY_USER.type and omitting_canvas(self._rows, tree.outer_pointer):
+            self._ends.end_cancelled(tree, owner)
+        else:
+            self._ends.fail(tree, failure, cause, owner)
 
     def _has_only_failures(self, part: Path, touched: Path) -> bool:
         """Return whether all branches of a part have failed; `touched` is a position in it."""

@@ -21,12 +21,15 @@ from flowctl.model.calls.canvas import Breakage, Canvas
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
+from flowctl.planning.canvas_transaction import StepEnd
 from flowctl.state.calls import previous_release
 from flowctl.state.calls.call_starts import clear_starts
+from flowctl.state.calls.canvas import Canvases
 from flowctl.state.calls.canvas_failures import CanvasFailures
 from flowctl.state.calls.canvas_rows import CanvasRows
 from flowctl.state.calls.dropped import find_cancelled_scopes
 from flowctl.state.calls.kept_places import free_unless_needed, keeping_canvases
+from flowctl.state.calls.run_rows import count_finished
 from flowctl.state.db.bulk_sql import chunks, look_up
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.fields import micros
@@ -122,9 +125,16 @@ class RetriedCalls(Repository):
 
     @writing
     def give_up(self, ids: Sequence[str]) -> None:
-        """Record these failed calls as cancelled. For a running canvas, that is final."""
-        rows = CanvasRows(self.database)
+        """Record these failed calls as cancelled. For a running canvas, that is final.
+
+        A map with `omit_cancelled` continues without their items.
+        """
+        canvases = Canvases(self.database)
+        rows = canvases.rows
         keeping = rows.lock(keeping_canvases(self.database, ids))  # before their records
+        if omitted := CanvasFailures(rows).omitted_steps(ids):
+            canvases.end_steps([StepEnd(at.pointer, at.cause, at.cause, BY_USER) for at in omitted])
+            count_finished(self.database, (), canvases.finished.elements())
         CanvasFailures(rows).give_up(ids)
         for chunk in chunks(ids):
             failed = [CallRow.id.in_(chunk), CallRow.status == CallStatus.FAILED]

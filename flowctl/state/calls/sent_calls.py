@@ -172,7 +172,8 @@ def _send_again(database: Database, sender: Finished, repeats: set[CallId]) -> N
 def _reuse_keys(database: Database, sender: Finished) -> None:
     """Give each send with a key the ID of that key's latest call.
 
-    If that call was cancelled before it started, the send gets a new ID.
+    If that call was cancelled before it started, the send gets a new ID. So does a send with
+    `restart_failed` whose work has failed.
     """
     sent_ids = {call.id for call in sender.sent}
     keyed = {
@@ -188,6 +189,12 @@ def _reuse_keys(database: Database, sender: Finished) -> None:
     cancelled = keys.cancelled_unstarted(Recipient(network), list(ids.values()))
     if free := {first: last for first, last in ids.items() if last in cancelled}:
         ids |= keys.renew(network, free, max(keyed[first] for first in free))
+    restarting = {sent.message.id for sent in sender.outgoing if sent.restart_failed is True}
+    if latest := {first: last for first, last in ids.items() if first in restarting}:
+        from flowctl.state.calls.restarted_keys import RestartedKeys  # few workers need it
+
+        delay = max(keyed[first] for first in latest)
+        ids |= RestartedKeys(database).restart(network, latest, delay).ids
     _replace_ids(sender, {first: last for first, last in ids.items() if first != last})
 
 

@@ -26,7 +26,7 @@ from peewee import SQL, Case, fn
 from flowctl.errors import Conflict
 from flowctl.model.addresses import QueueName, name_in_prefix, queue_prefix, split_queue
 from flowctl.model.calls.tags import KeyedCall, Match, Selector, Tag, TagRow, split_term
-from flowctl.model.ids import keyed_call_id
+from flowctl.model.ids import RunId, keyed_call_id
 from flowctl.model.networks.name_history import NameHistory, covers
 from flowctl.state.db.bulk_sql import Row, chunks, insert_new, insert_rows, look_up
 from flowctl.state.db.database import (
@@ -40,7 +40,7 @@ from flowctl.state.db.database import (
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import among, delete, expire, select, update, within
 from flowctl.state.db.tables import NetworkRow, SocketRow, TaskRow
-from flowctl.state.db.traffic_tables import CallRow, HeldCallRow, RunTagRow, TimerRow
+from flowctl.state.db.traffic_tables import CallRow, HeldCallRow, QueuedCallRow, RunTagRow, TimerRow
 from flowctl.state.networks import deleted_networks, name_changes
 
 FEW = 500
@@ -86,6 +86,27 @@ class Tags(Repository):
         """Delete the tags that were added at this time for runs that have not begun."""
         for chunk in chunks(runs):
             forget_tags(self.database, chunk, RunTagRow.at == at)
+
+    @writing
+    def forget(self, run_id: str) -> None:
+        """Delete the tags of a run, unless it has a recorded call."""
+        forget_tags(self.database, [run_id])
+
+    @writing
+    def forget_received(self, run_id: str, ids: Sequence[str], kept_names: Sequence[str]) -> None:
+        """Delete the tags that these calls of a run have received, except those with some names."""
+        row = RunTagRow
+        for chunk in chunks(ids):
+            where = row.run_id == run_id, row.call_id.in_(chunk), row.name.not_in(kept_names)
+            delete(self.database, row, *where)
+
+    @reading
+    def runs_with_queued_calls(self, queues: Sequence[str], limit: int) -> list[RunId]:
+        """Return the runs with the most calls in these queues that have no record yet."""
+        row = QueuedCallRow
+        query = row.select(row.run_id).where(row.queue.in_(list(queues))).group_by(row.run_id)
+        rows = self.database.rows(query.order_by(fn.COUNT(SQL("*")).desc()).limit(limit))
+        return [run_id for (run_id,) in rows]
 
     @writing
     def copy(

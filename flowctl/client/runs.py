@@ -1,0 +1,88 @@
+"""Finds, cancels and deletes the runs of an `App`."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable
+from contextlib import AbstractContextManager
+from typing import Any
+
+from flowctl.client.threads import in_thread
+from flowctl.errors import InvalidInput
+from flowctl.model.addresses import address_of
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.run_queries import RunFilter, parse_statuses
+from flowctl.model.calls.tags import selector
+from flowctl.model.ids import call_ids
+from flowctl.model.listed_runs import ListedRun
+from flowctl.portable.formats.sender_warnings import warn_sender
+from flowctl.portable.tasks import sending
+from flowctl.portable.tasks.app import App, Task
+from flowctl.portable.tasks.handles import Handle
+from flowctl.portable.tasks.pending_approvals import Tags
+from flowctl.portable.tasks.runs import DeletedCalls, Run
+from flowctl.services.control import Control
+from flowctl.services.networks import sockets
+from flowctl.services.runs import run_list, tagged_cancellations, tagged_deletions
+
+log = logging.getLogger("flowctl")
+
+Opening = Callable[[], AbstractContextManager[Control]]
+"""Gives the cluster, with the network of the app selected, for one operation."""
+
+
+class RunClient:
+    """The operations on the runs of one app; `App` describes them."""
+
+    def __init__(
+        self, app: App, opening: Opening, untyped_handle: Callable[[str], Handle[Any]]
+    ) -> None:
+        self._app = app
+        self._opening = opening
+        self._untyped_handle = untyped_handle
+
+    def list_runs(self, tags: Tags | None, status: str | Iterable[str], limit: int) -> list[Run]:
+        """Return the newest runs."""
+        if limit < 1:
+            raise InvalidInput(f"invalid limit {limit}", remedy="give a positive number")
+        run_filter = RunFilter(
+            statuses=parse_statuses([status] if isinstance(status, str) else status),
+            calls=CallFilter(tags=selector(tags)),
+        )
+        with self._opening() as control:
+            page = run_list.newest(control, run_filter, limit)
+        for note in page.notes:
+            log.warning("%s", note)
+        return [self._run(listed) for listed in page.runs]
+
+    def _run(self, listed: ListedRun) -> Run:
+        task = self._app.tasks.get(listed.socket)
+        handle = task.handle(listed.id) if task else self._untyped_handle(listed.id)
+        tags = tuple(f"{tag.name}={tag.value}" for tag in listed.tags)
+        return Run(listed.id, listed.task, str(listed.status), tags, listed.began_at, handle)
+
+    def cancel_runs(self, tags: Tags, force: bool) -> list[str]:
+        """Cancel the tagged work, and return the IDs of its runs."""
+        with self._opening() as control:
+            cancelled = tagged_cancellations.cancel_own_work(control, selector(tags), force=force)
+        if workers := sorted({worker for run in cancelled for worker in run.unconfirmed}):
+            warn_sender(f"these workers have not confirmed the cancellation: {', '.join(workers)}")
+        return [run.run_id for run in cancelled]
+
+    def delete_calls(self, tags: Tags, force: bool) -> DeletedCalls:
+        """Delete the records of the tagged work that has ended."""
+        with self._opening() as control:
+            return tagged_deletions.delete(control, selector(tags), force=force)
+
+    def id_of_key(self, task: Task[..., Any], key: str) -> str:
+        """Return the ID of the latest call of a task with a key, whether or not it was sent."""
+        if problem := sending.describe_invalid_key(key):
+            raise InvalidInput(problem)
+        with self._opening() as control:
+            socket = sockets.find(control, address_of(control.settings.network, task.socket))
+            (first,) = call_ids(socket.scope_of_keys, key, [0])
+            return control.store.traffic.keys.present(socket.network, [first])[first]
+
+    async def in_thread(self, operation: Callable[..., Any], *arguments: Any) -> Any:
+        """Return the result of one of the other methods, without blocking the event loop."""
+        return await in_thread(operation, *arguments)
