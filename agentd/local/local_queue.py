@@ -34,7 +34,7 @@ from agentd.worker.intake.triage import Key, key_of, local_delivery
 from flowctl.base.clock import SystemClock
 from flowctl.base.text.formatting import plural
 from flowctl.model.addresses import QueueName, is_dead
-from flowctl.model.calls.held_calls import HeldCall, HoldReason
+from flowctl.model.calls.held_calls import UNTIL_DECIDED, HeldCall
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.local_run import Ending, LocalRunRequest
@@ -274,7 +274,7 @@ class LocalQueue:
         return verdict.run
 
     def _hold(self, call: ActiveCall, held: HeldCall) -> None:
-        if held.reason is HoldReason.APPROVAL:
+        if held.reason in UNTIL_DECIDED:
             requests, decided = store_approvals(self._control, [(call, held)])
             self._publish_committed([sent for request in requests for sent in request.outgoing])
             self._ended += decided

@@ -113,6 +113,8 @@ def _input(app: App, socket: str, argument: str) -> Converter | None:
     """
     if approval := app.approvals.get(socket):
         return approval.converter
+    if event := app.events.get(socket):
+        return event.converter
     task = app.tasks.get(socket)
     if task is None or "wait" in task.recipe_keys:
         return None

@@ -1,4 +1,4 @@
-"""Returns the calls of approvals to their queues when they have a decision or have timed out."""
+"""Returns approvals, events and their waits to their queues after a decision or a timeout."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from math import inf
 
 from flowctl.base.failpoints import reach
 from flowctl.model.addresses import QueueName
-from flowctl.model.networks.nodes import ProcessorType
+from flowctl.model.networks.nodes import HOLDING
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
 from schedulerd.queues.outbox import publish
@@ -18,7 +18,7 @@ FORGET_INTERVAL = 600.0
 class DecidedCalls:
     """Releases the calls of approvals, and deletes the decisions of those that have ended.
 
-    Without an approval in any network, it only deletes the decisions that are left, once.
+    Without an approval or event in any network, it only deletes the decisions that are left, once.
     """
 
     def __init__(self, control: Control, flow_cache: FlowCache) -> None:
@@ -26,6 +26,7 @@ class DecidedCalls:
         self._flow_cache = flow_cache
         self._revision: int | None = None
         self._sockets: list[QueueName] = []
+        self._events: list[QueueName] = []
         self._forget_at = control.clock.monotonic() + FORGET_INTERVAL
         self._may_have_decisions = True
 
@@ -36,6 +37,8 @@ class DecidedCalls:
         if not sockets:
             return 0
         approvals = self._control.store.traffic.approvals
+        if self._events:
+            approvals.settle_events(self._events)
         if late := approvals.late(sockets):
             approvals.expire(late)
         if (decided := approvals.unreleased()) and (messages := approvals.release(decided)):
@@ -65,8 +68,9 @@ class DecidedCalls:
             names = {
                 (processor.network, processor.name)
                 for processor in flows.processors
-                if processor.spec.type is ProcessorType.APPROVAL
+                if processor.spec.type in HOLDING
             }
             self._sockets = [s.queue for s in flows.sockets if (s.network, s.processor) in names]
+            self._events = [socket.queue for socket in flows.sockets if socket.spec.named_by]
             self._revision = flows.revision
         return self._sockets

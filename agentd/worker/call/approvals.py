@@ -100,7 +100,7 @@ def _json_value(value: Value) -> object:
 def outcome_of(call: ActiveCall, decision: Decision, now: datetime) -> CallEnd:
     """Return the outcome of a call with a decision."""
     outcome = CallEnd(started_at=now, finished_at=now, duration=0.0, result=call.input)
-    if decision.verdict is Verdict.EXPIRED:
+    if decision.verdict not in (Verdict.APPROVED, Verdict.REJECTED):
         waited = f" within {duration(seconds)}" if (seconds := _timeout(call)) else " in time"
         outcome.failure = Failure(type="timeout", message=f"nobody decided{waited}")
         return outcome

@@ -1,4 +1,4 @@
-"""Processors that need no user code: routers, gates, approvals, data and schemas.
+"""Processors that need no user code: routers, gates, approvals, events, data and schemas.
 
 What needs no executor is answered here: an input that violates its schema fails without reaching a
 function, a valid one passes a `schema`, a gate without a function passes everything, and an object
@@ -14,6 +14,7 @@ import msgspec
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.approvals import held_approval
+from agentd.worker.call.awaited_events import held_or_refused
 from agentd.worker.call.routing import CallEnd
 from flowctl.base import decoding
 from flowctl.base.clock import Clock
@@ -45,13 +46,19 @@ class BuiltinProcessors:
         self._tables: dict[str, bytes] = {}
 
     def answer(self, call: ActiveCall, arguments: Sequence[Argument]) -> CallEnd | HeldCall | None:
-        """Return the outcome of a call that needs no executor, how it awaits a person, or None."""
+        """Return the outcome of a call that needs no executor, how it is held, or None."""
         spec = call.route.socket.spec
         type_ = call.route.processor.spec.type
+        if type_ is ProcessorType.EVENT:
+            held = held_or_refused(call)
+            return self._outcome(failure=held) if isinstance(held, Failure) else held
         if spec.schemas and (violations := _violations(call, arguments)):
             return self._outcome(failure=input_checks.schema_failure(violations))
-        if type_ is ProcessorType.APPROVAL:
-            return held_approval(call)
+        return held_approval(call) if type_ is ProcessorType.APPROVAL else self._pass_on(call)
+
+    def _pass_on(self, call: ActiveCall) -> CallEnd | None:
+        spec = call.route.socket.spec
+        type_ = call.route.processor.spec.type
         if type_ in CANVASES or type_ is ProcessorType.SCHEMA:
             return self._outcome(result=call.input)
         if type_ is ProcessorType.GATE and not spec.task:

@@ -1,21 +1,23 @@
 """Stores calls that arrive at approvals, or ends them by their decisions; also in local runs.
 
-`call/approvals.py` computes what is stored and sent.
+Events and their waits take the same way. `call/approvals.py` and `call/awaited_events.py` compute
+what is stored and sent.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from msgspec import structs
+from msgspec import json, structs
 
+from agentd.worker.call import awaited_events
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.approvals import outcome_of, request_of
 from agentd.worker.commit.commits import Commit, commit_of
 from flowctl.base.text.approval_links import hide_links_in_body
-from flowctl.model.calls.approvals import ApprovalRequest
-from flowctl.model.calls.held_calls import HeldCall
+from flowctl.model.calls.approvals import ApprovalRequest, Decision, Verdict
+from flowctl.model.calls.held_calls import HeldCall, HoldReason
 from flowctl.model.calls.values import Value
 from flowctl.services.control import Control
 
@@ -41,8 +43,10 @@ def store_approvals(control: Control, holds: Sequence[tuple[ActiveCall, HeldCall
         [request_of(call, held, deadlines.get(call.message.id)) for call, held in holds]
     )
     shown = traffic.calls.inputs(list(arrived.decided)) if arrived.decided else {}
+    partners = _results_of_matches(control, (found for found, *_ in arrived.decided.values()))
+    now = control.clock.now()
     decided = []
-    for call, _ in holds:
+    for call, held in holds:
         if decision_record := arrived.decided.get(call.message.id):
             decision, first_received_at, requests = decision_record
             call.received_at = first_received_at or call.received_at
@@ -50,11 +54,32 @@ def store_approvals(control: Control, holds: Sequence[tuple[ActiveCall, HeldCall
             recorded = shown.get(call.message.id)
             if recorded and not _is_recorded_as(call.input, recorded):
                 call.input = recorded
-            commit = commit_of(call, outcome_of(call, decision, control.clock.now()))
+            if held.reason is HoldReason.APPROVAL:
+                outcome = outcome_of(call, decision, now)
+            else:
+                partner = partners.get(decision.comment)
+                outcome = awaited_events.outcome_of(call, decision, partner, now)
+            commit = commit_of(call, outcome)
             record = commit.finished.call
             commit.finished.call = structs.replace(record, outputs=record.outputs + requests)
             decided.append(commit)
     return Stored(arrived.held, decided)
+
+
+def _results_of_matches(control: Control, decisions: Iterable[Decision]) -> dict[str, Value | None]:
+    """Return the value of each event that a wait has received, and the run of each such wait."""
+    calls = control.store.traffic.calls
+    partners: dict[Verdict, list[str]] = {Verdict.RECEIVED: [], Verdict.DELIVERED: []}
+    for decision in decisions:
+        if decision.verdict in partners:
+            partners[decision.verdict].append(decision.comment)
+    results: dict[str, Value | None] = {}
+    if events := partners[Verdict.RECEIVED]:
+        results |= calls.inputs(events)
+    if waits := partners[Verdict.DELIVERED]:
+        runs = dict.fromkeys(waits, "") | {call.id: call.run_id for call in calls.find(waits)}
+        results |= {wait: Value(json.encode(run)) for wait, run in runs.items()}
+    return results
 
 
 def _is_recorded_as(value: Value, recorded: Value) -> bool:

@@ -57,7 +57,7 @@ from flowctl.errors import FlowError, Unavailable
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.calls import Answer, Call, Event
 from flowctl.model.calls.commits import Claim, Committed
-from flowctl.model.calls.held_calls import HeldCall, HoldReason, LimitPlace
+from flowctl.model.calls.held_calls import UNTIL_DECIDED, HeldCall, LimitPlace
 from flowctl.model.calls.inputs import StoredInput
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Message, Outgoing
@@ -507,10 +507,10 @@ class Committer:
     def _hold(self, holds: list[tuple[ActiveCall, HeldCall]]) -> None:
         record_keyed_tags(self._control, (call for call, _ in holds))
         check_held_keys(self._control, (call for call, _ in holds))
-        if limited := [hold for hold in holds if hold[1].reason is not HoldReason.APPROVAL]:
+        if limited := [hold for hold in holds if hold[1].reason not in UNTIL_DECIDED]:
             self._reply(replies_from_record(self._held.hold(limited)))
         full_queues = self._held.follow_intake()
-        approvals = [hold for hold in holds if hold[1].reason is HoldReason.APPROVAL]
+        approvals = [hold for hold in holds if hold[1].reason in UNTIL_DECIDED]
         held, decided = store_approvals(self._control, approvals) if approvals else ([], [])
         reach("worker.held")
         ended = {id(commit.call) for commit in decided}

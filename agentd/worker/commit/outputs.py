@@ -30,7 +30,7 @@ from flowctl.errors import PublishFailed
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Outgoing, rank_of
 from flowctl.model.cluster.fleet import QueueWait
-from flowctl.model.networks.nodes import ProcessorType
+from flowctl.model.networks.nodes import HOLDING
 from flowctl.services.control import Control
 
 _PAUSES = Backoff(0.02, 0.15, factor=1.5)
@@ -378,12 +378,12 @@ def _part(output: Output) -> _Part:
 
 
 def _must_not_wait(output: Output, cyclic: set[SenderWait]) -> bool:
-    """Return whether a message is from an approval, for its sender's queue, or in a cycle."""
+    """Return whether a message follows a decision, is for its sender's queue, or in a cycle."""
     batch, outgoing = output
     if not batch.calls:
         return False
     sender = batch.calls[0]
-    if sender.route.processor.spec.type is ProcessorType.APPROVAL:
+    if sender.route.processor.spec.type in HOLDING:
         return True
     if outgoing.queue == sender.route.socket.queue:  # a join sends its combinations there, too
         return True

@@ -67,7 +67,7 @@ Waits = Annotated[
     typer.Option(
         "--waits",
         help="runs: only those that wait for an approval, repair, worker, retry, limit, delay, "
-        "join or queue (repeatable).",
+        "event, join or queue, or are a kept event: kept (repeatable).",
     ),
 ]
 Before = Annotated[str, typer.Option("--before", help="calls, runs: only older ones, such as 1h.")]

@@ -29,11 +29,13 @@ MAX_COMMENT = 2000
 
 
 class Verdict(StrEnum):
-    """How an approval ends."""
+    """How an approval, a wait for an event, or a kept event ends."""
 
     APPROVED = "approved"
     REJECTED = "rejected"
     EXPIRED = "expired"  # nobody decided within the timeout
+    RECEIVED = "received"  # a wait has an event, whose call is in the comment
+    DELIVERED = "delivered"  # an event has a wait, whose call is in the comment
 
 
 class Decision(Struct, frozen=True, kw_only=True):

@@ -22,10 +22,16 @@ class HoldReason(StrEnum):
     """
 
     APPROVAL = "approval"  # a decision
+    EVENT = "event"  # an event whose name is the partition
+    KEPT = "kept"  # it is an event, and no step waits under its name
     DEBOUNCE = "debounce"  # a time without a later value of its partition
     LIMIT = "limit"  # a place in its partition, or the rate of its partition
     FAIR = "fair"  # a free executor, in turn with other partitions; it has its place
     RETRY = "retry"  # its next attempt, or the rate after it has returned; it keeps its place
+
+
+UNTIL_DECIDED = (HoldReason.APPROVAL, HoldReason.EVENT, HoldReason.KEPT)
+"""The reasons of the calls that only a decision releases (`state/calls/approvals.py`)."""
 
 
 class HeldCall(Struct, frozen=True, kw_only=True):

@@ -22,7 +22,7 @@ _PROBLEM_PARTS = 8
 """The parts with problems that a list shows beside a revealed one."""
 _LAST_PARTS = 3
 """A list also shows its other open parts, once they are so few."""
-_QUIET_WAITS = (RunStatus.HELD, RunStatus.DELAYED, RunStatus.JOIN)
+_QUIET_WAITS = (RunStatus.HELD, RunStatus.DELAYED, RunStatus.EVENT, RunStatus.KEPT, RunStatus.JOIN)
 
 
 @dataclass(frozen=True)

@@ -31,6 +31,8 @@ PAGE = 40
 OPEN_STATUSES = (
     RunStatus.APPROVAL,
     RunStatus.RETRYING,
+    RunStatus.EVENT,
+    RunStatus.KEPT,
     RunStatus.HELD,
     RunStatus.DELAYED,
     RunStatus.RUNNING,
@@ -83,7 +85,7 @@ class RunRecords:
     patterns: Mapping[str, str] = field(default_factory=dict)
     """The outermost patterns of the compositions with queued steps, by their calls."""
     holds: Mapping[tuple[str, str], RunStatus] = field(default_factory=dict)
-    """By network and socket: `APPROVAL` for approvals, and `HELD` for sockets with limits."""
+    """By network and socket: `APPROVAL`, `EVENT`, or `HELD` for sockets with limits."""
     interrupted: Set[str] = frozenset()
     """The calls that have lost their worker during an attempt."""
     repairs: Mapping[str, Repair] = field(default_factory=dict)

@@ -38,6 +38,7 @@ class Activity(StrEnum):
     RETRY = "retry"
     REPAIR = "waiting for a repair"
     PERSON = "person"
+    EVENT = "event"
     JOIN = "join"
     OTHER = "other calls"
 
@@ -48,6 +49,8 @@ _AWAITED = {
     RunStatus.HELD: Activity.LIMIT,
     RunStatus.DELAYED: Activity.DELAY,
     RunStatus.QUEUED: Activity.QUEUE,
+    RunStatus.EVENT: Activity.EVENT,
+    RunStatus.KEPT: Activity.EVENT,
     RunStatus.JOIN: Activity.JOIN,
 }
 
@@ -197,8 +200,8 @@ def _wait_and_run(node: RunNode, records: RunRecords) -> list[Period]:
 
 def _past_wait(call: Call, length: timedelta, records: RunRecords) -> Activity:
     hold = records.holds.get((call.network, call.socket))
-    if hold is RunStatus.APPROVAL:
-        return Activity.PERSON
+    if hold in (RunStatus.APPROVAL, RunStatus.EVENT):
+        return _AWAITED[hold]
     if call.status is CallStatus.JOINED:
         return Activity.JOIN
     if call.attempt > 1 or call.replays or call.id in records.interrupted:

@@ -32,6 +32,8 @@ class WaitKind(StrEnum):
     RETRY = "retry"
     LIMIT = "limit"  # also a turn or a debounce
     DELAY = "delay"
+    EVENT = "event"
+    KEPT = "kept"  # it is an event, and waits for a step
     JOIN = "join"
     QUEUE = "queue"  # a free executor
 
@@ -40,6 +42,8 @@ OPEN = (
     RunStatus.RUNNING,
     RunStatus.APPROVAL,
     RunStatus.RETRYING,
+    RunStatus.EVENT,
+    RunStatus.KEPT,
     RunStatus.JOIN,
     RunStatus.HELD,
     RunStatus.DELAYED,
@@ -53,7 +57,13 @@ STATUS_NAMES: Mapping[str, tuple[RunStatus, ...]] = {
 """What users may give as a status."""
 _OF_CALLS: Mapping[str, tuple[RunStatus, ...]] = {
     CallStatus.RECEIVED: (RunStatus.RUNNING, RunStatus.QUEUED),
-    CallStatus.WAITING: (RunStatus.APPROVAL, RunStatus.JOIN, RunStatus.HELD),
+    CallStatus.WAITING: (
+        RunStatus.APPROVAL,
+        RunStatus.EVENT,
+        RunStatus.KEPT,
+        RunStatus.JOIN,
+        RunStatus.HELD,
+    ),
     CallStatus.FINISHED: (RunStatus.DONE,),
     CallStatus.JOINED: (RunStatus.DONE,),
     CallStatus.SUPERSEDED: (RunStatus.DONE,),

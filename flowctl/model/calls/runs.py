@@ -25,6 +25,8 @@ class RunStatus(StrEnum):
     RUNNING = "running"
     APPROVAL = "approval"
     RETRYING = "retrying"
+    EVENT = "event"
+    KEPT = "kept"  # an event that no step has received yet
     JOIN = "join"
     HELD = "held"  # by a limit, for its turn, or by a debounce
     DELAYED = "delayed"
@@ -41,13 +43,15 @@ _REASONS = {
     RunStatus.RUNNING: "running",
     RunStatus.APPROVAL: "waiting for a decision",
     RunStatus.RETRYING: "waiting for a retry",
+    RunStatus.EVENT: "waiting for an event",
+    RunStatus.KEPT: "kept until a step receives the event",
     RunStatus.JOIN: "waiting for other values",
     RunStatus.HELD: "held",
     RunStatus.DELAYED: "delayed",
     RunStatus.QUEUED: "not started",
     RunStatus.UNKNOWN: "hidden from this account",
 }
-_AT_REST = (RunStatus.APPROVAL, RunStatus.JOIN)
+_AT_REST = (RunStatus.APPROVAL, RunStatus.EVENT, RunStatus.KEPT, RunStatus.JOIN)
 """These calls continue only after a decision or a further send."""
 NEXT_STEP = "its next step has not started"
 
@@ -90,7 +94,7 @@ class OpenCalls(Struct, frozen=True, kw_only=True):
     call: CallId
     """One of them."""
     is_exempt: bool = False
-    """Whether `overlap` ignores them: values in joins, and delayed sends of tasks until due."""
+    """Whether `overlap` ignores them: values in joins, kept events, and delayed sends of tasks."""
     held_for: str = ""
     """The `HoldReason`, if they are held; empty for approvals that have their decision."""
 
@@ -135,7 +139,7 @@ class RunState(Struct, frozen=True, kw_only=True):
 
     @property
     def is_at_rest(self) -> bool:
-        """Whether the run has ended, or waits only for decisions, values of joins and repairs."""
+        """Whether the run has ended, or waits only for decisions, events, joins and repairs."""
         if not self.waits:
             return not self.compositions
         return all(calls.status in _AT_REST for calls in self.waits)

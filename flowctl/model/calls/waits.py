@@ -9,12 +9,14 @@ from msgspec import Struct
 
 from flowctl.base.text.formatting import age, one_line, plural
 from flowctl.model.addresses import SocketName
-from flowctl.model.calls.held_calls import HeldCall, HoldReason
+from flowctl.model.calls.held_calls import UNTIL_DECIDED, HeldCall, HoldReason
 
 JOIN, DELAY, PAUSE = "join", "delay", "pause"
 """Reasons beside those of `HoldReason`."""
 REASONS = {
     HoldReason.APPROVAL.value: "a decision",
+    HoldReason.EVENT.value: "an event",
+    HoldReason.KEPT.value: "a step that receives the event",
     JOIN: "another value",
     PAUSE: "the end of the pause",
     HoldReason.LIMIT.value: "the limit",
@@ -25,6 +27,8 @@ REASONS = {
 }
 """What calls wait for, in the order of listings."""
 PARTITIONED = (HoldReason.LIMIT, HoldReason.FAIR, HoldReason.DEBOUNCE, HoldReason.RETRY)
+BY_NAME = (HoldReason.EVENT, HoldReason.KEPT)
+"""The reasons whose partitions are the names of events."""
 FOR_A_TURN = (HoldReason.LIMIT, HoldReason.FAIR)
 """The reasons that a pause replaces: no turn comes while it lasts."""
 
@@ -91,12 +95,13 @@ class Wait(Struct, frozen=True, kw_only=True):
         at_socket = f" at {self.socket}" if with_socket else ""
         parts = [f"{noun}{at_socket} {'waits' if self.count == 1 else 'wait'} for {self.awaited}"]
         if groups := self.groups_text():
-            kind = "partition" if len(self.groups) == 1 else "partitions"
+            kind = "name" if self.reason in BY_NAME else "partition"
+            kind += "" if len(self.groups) == 1 else "s"
             parts.append(f"{'first' if self.reason == JOIN else kind} {groups}")
         if self.oldest_at:
             parts.append(f"oldest {age(self.oldest_at, now)}")
         if self.due_at:
-            event = "timeout" if self.reason in (JOIN, HoldReason.APPROVAL) else "due"
+            event = "timeout" if self.reason in (JOIN, *UNTIL_DECIDED) else "due"
             parts.append(f"next {event} {age(self.due_at, now) if self.due_at > now else 'now'}")
         return "; ".join(parts)
 
@@ -114,6 +119,10 @@ def held_text(call: HeldCall, now: datetime, pause: str = "", failed: str = "") 
     `pause` describes the pause of its socket, and `failed` is a composition that keeps its place.
     """
     partition = f" in partition {one_line(call.partition, 40)}" if call.partition else ""
+    if call.reason in BY_NAME:
+        partition = partition.replace(" in partition ", " under the name ", 1)
+        if call.due_at:
+            partition += f"; timeout {age(call.due_at, now) if call.due_at > now else 'now'}"
     reasons = [] if pause and call.reason in FOR_A_TURN else [f"waits for {REASONS[call.reason]}"]
     if failed:
         reasons = [f"waits for {behind_text([failed])}"]

@@ -151,6 +151,15 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
     with_approver: Annotated[
         bool, RecipeKey("approval: pass on `{id, value, by, comment}` instead of the value.")
     ] = False
+    named_by: Annotated[
+        str,
+        RecipeKey(
+            "event: field with the name of an event; calls wait for it at the socket "
+            "wait_for_SOCKET.",
+            "field",
+            "none: calls wait at this socket",
+        ),
+    ] = ""
     limit: Annotated[
         PartitionLimit | None,
         RecipeKey("Concurrency and rate for each value of a field.", default="no limit"),

@@ -1,4 +1,4 @@
-"""Types of processors: functions, routers, gates, approvals, data, schemas and canvases.
+"""Types of processors: functions, routers, gates, approvals, events, data, schemas and canvases.
 
 All have queues, recorded calls, retries and error plugs. The type determines what the result of the
 function means, or what replaces the function.
@@ -18,6 +18,7 @@ class ProcessorType(StrEnum):
     ROUTER = "router"  # functions choose the routes of a value
     GATE = "gate"  # the function accepts or rejects the input
     APPROVAL = "approval"  # no function: a person accepts or rejects the input
+    EVENT = "event"  # no function: passes each event to one call that waits for it
     DATA = "data"  # no function: sends a named object
     SCHEMA = "schema"  # no function: forwards input that matches the schema
     PIPELINE = "pipeline"  # a canvas: calls of other sockets, in sequence
@@ -28,7 +29,7 @@ class ProcessorType(StrEnum):
 
 TYPE_HELP = (
     "task: run functions; router, gate: select where values go; approval: wait for a person; "
-    "schema: validate values; "
+    "event: wait for an event; schema: validate values; "
     "data: send objects; pipeline, parallel, funnel, segment: call other sockets."
 )
 
@@ -43,7 +44,9 @@ CANVASES = frozenset(
 """Types that call sockets of other processors and have no code."""
 REJECTING = frozenset({ProcessorType.GATE, ProcessorType.APPROVAL})
 """Types that may have plugs with `on: reject`."""
-SOURCELESS = CANVASES | REJECTING | {ProcessorType.DATA, ProcessorType.SCHEMA}
+HOLDING = frozenset({ProcessorType.APPROVAL, ProcessorType.EVENT})
+"""Types whose calls wait in the database for a decision."""
+SOURCELESS = CANVASES | REJECTING | HOLDING | {ProcessorType.DATA, ProcessorType.SCHEMA}
 """Types for which code is optional or not allowed."""
 UNMATCHED = "unmatched"
 """The route for values that match no other route."""

@@ -34,8 +34,15 @@ if TYPE_CHECKING:
     from typing import Concatenate, ParamSpec, Protocol, Unpack
 
     from flowctl.portable.tasks.compositions import Receiver, SingleReceiver
+    from flowctl.portable.tasks.events import Event
     from flowctl.portable.tasks.handles import Handle
-    from flowctl.portable.tasks.options import AppOptions, PlugOptions, ProcessorKeys, TaskOptions
+    from flowctl.portable.tasks.options import (
+        AppOptions,
+        EventOptions,
+        PlugOptions,
+        ProcessorKeys,
+        TaskOptions,
+    )
     from flowctl.portable.tasks.pending_approvals import Tags
     from flowctl.portable.tasks.runs import DeletedCalls, Run
 
@@ -469,6 +476,8 @@ class App:
         """The file, line and module that declare each plug."""
         self.approvals: dict[str, Approval[Any, Any]] = {}
         """By the names of their sockets."""
+        self.events: dict[str, Event[Any]] = {}
+        """By the names of their sockets."""
         self.hooks = Hooks()
 
     def __repr__(self) -> str:
@@ -561,6 +570,7 @@ class App:
         *,
         timeout: str | float | timedelta | None = None,
         link: str = "",
+        ask: Task[..., Any] | None = None,
         with_approver: Literal[False] = False,
     ) -> Approval[T, T]: ...
     @overload
@@ -572,6 +582,7 @@ class App:
         *,
         timeout: str | float | timedelta | None = None,
         link: str = "",
+        ask: Task[..., Any] | None = None,
         with_approver: Literal[True],
     ) -> Approval[T, Approved[T]]: ...
     def approval(
@@ -582,13 +593,15 @@ class App:
         *,
         timeout: str | float | timedelta | None = None,
         link: str = "",
+        ask: Task[..., Any] | None = None,
         with_approver: bool = False,
     ) -> Approval[Any, Any]:
         """Declare a step at which a person approves or rejects a value of this type.
 
         Its result is the value, or `with_approver` an `Approved` with the name of the person.
         Without a decision within `timeout`, its call fails. `link` is the address of the HTTP API,
-        for links that decide.
+        for links that decide. The task `ask` receives `{id, value, link, expires_at}` for each
+        value that begins to wait.
         """
         keys = {"timeout": timeout, "link": link, "with_approver": with_approver}
         processor = self.processors.setdefault(PROCESSOR, {})
@@ -597,7 +610,39 @@ class App:
         sockets[name] = {key: value for key, value in keys.items() if value}
         approval: Approval[Any, Any] = Approval(self, name, annotation, with_approver=with_approver)
         self.approvals[approval.socket] = approval
+        if ask is not None:
+            self._add_plug(approval.socket, ask, {"on": "request"})
         return approval
+
+    def event(
+        self,
+        name: str,
+        annotation: type[T],
+        /,
+        *,
+        by: str,
+        keep: str | float | timedelta = "1d",
+        undelivered: Task[..., Any] | None = None,
+        **options: Unpack[EventOptions],
+    ) -> Event[T]:
+        """Declare an event of this type, for which a step can wait: `paid.wait(7, timeout="3d")`.
+
+        The field `by` of an event is its name. One step that waits under this name receives the
+        event. An event that arrives first is kept for the time `keep`. Then it fails as
+        `undelivered`, and the task `undelivered` receives that failure.
+        """
+        from flowctl.portable.tasks import events  # few apps need it
+
+        event: Event[T] = events.Event(self, name, annotation)
+        processor = self.processors.setdefault(events.PROCESSOR, {})
+        processor.setdefault("type", "event")
+        sockets = processor.setdefault("sockets", {})
+        sockets[name] = {"named_by": by, "timeout": keep, **options}
+        sockets[event.waits.name] = {}
+        self.events[event.socket] = event
+        if undelivered is not None:
+            self._add_plug(event.socket, undelivered, {"on": "error"})
+        return event
 
     def processor(self, name: str, /, **options: Unpack[ProcessorKeys]) -> None:
         """Set the recipe keys of a processor.
@@ -615,8 +660,11 @@ class App:
     ) -> None:
         """Forward the results of a task or socket (with `on="error"` its failures) to another."""
         ends = [end.socket if isinstance(end, Approval) else end for end in (source, target)]
-        self.plugs.append((ends[0], ends[1], dict(options)))
-        caller = sys._getframe(1)  # noqa: SLF001
+        self._add_plug(ends[0], ends[1], dict(options))
+
+    def _add_plug(self, source: object, target: object, options: dict[str, Any]) -> None:
+        self.plugs.append((source, target, options))
+        caller = sys._getframe(2)  # noqa: SLF001
         module = caller.f_globals.get("__name__", "")
         self.plug_positions.append((caller.f_code.co_filename, caller.f_lineno, module))
 

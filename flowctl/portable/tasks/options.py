@@ -86,6 +86,7 @@ class ProcessorOptions(ProcessorSettings, Environment, total=False):
         "router",
         "gate",
         "approval",
+        "event",
         "data",
         "schema",
         "pipeline",
@@ -166,6 +167,15 @@ class SocketOptions(TaskOptions, total=False):
     link: str
     """approval: the address of the HTTP API, for links that decide."""
     with_approver: bool
+    named_by: str
+    """event: the field with the name of an event."""
+
+
+class EventOptions(TypedDict, total=False):
+    """Further options of `App.event`, as for a task."""
+
+    webhook: Literal[True, "github", "stripe", "slack", "standard"] | Mapping[str, Json]
+    tags: Mapping[str, str]
 
 
 class PlugOptions(TypedDict, total=False):

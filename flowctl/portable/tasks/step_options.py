@@ -41,16 +41,17 @@ class StepOptions(NamedTuple):
 def read_options(delay: Any = None, priority: Any = None, deadline: Any = None) -> StepOptions:
     """Return options as a user gives them; raises ValueError."""
     options = StepOptions(
-        delay=0.0 if delay is None else _to_time(delay, "delay"),
+        delay=0.0 if delay is None else to_time(delay, "delay"),
         priority=to_priority("" if priority is None else priority),
-        deadline=None if deadline is None else _to_time(deadline, "deadline"),
+        deadline=None if deadline is None else to_time(deadline, "deadline"),
     )
     if options.deadline == 0:
         raise ValueError("the deadline must be more than 0 s; for no deadline, give None")
     return options
 
 
-def _to_time(value: Any, name: str) -> Time:
+def to_time(value: Any, name: str) -> Time:
+    """Return a duration as seconds, or a time in UTC; raises ValueError, which calls it `name`."""
     if isinstance(value, datetime) and value.utcoffset() is None:
         raise ValueError(
             f"the {name} {value} has no time zone; give one, as in datetime.now(timezone.utc)"
@@ -117,5 +118,5 @@ def _sum_of_delays(outer: Time, inner: Time) -> Time:
 
 def _after(start: Time, seconds: float, name: str) -> Time:
     if isinstance(start, datetime):
-        return _to_time(start + timedelta(seconds=seconds), name)
+        return to_time(start + timedelta(seconds=seconds), name)
     return _checked(start + seconds, name)

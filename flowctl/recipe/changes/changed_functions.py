@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from flowctl.model.networks.flow import ProcessorSpec, SocketSpec, SourceKind
-from flowctl.model.networks.nodes import CANVASES, ProcessorType
+from flowctl.model.networks.nodes import CANVASES, HOLDING
 
 _OF_PROCESSOR = {
     "source": "code",
@@ -38,7 +38,7 @@ _OF_SOCKET = {
 
 def has_functions(processor: ProcessorSpec) -> bool:
     """Return whether the processor itself computes the results of its sockets."""
-    return not processor.network and processor.type not in CANVASES | {ProcessorType.APPROVAL}
+    return not processor.network and processor.type not in CANVASES | HOLDING
 
 
 def runs_in_place(processor: ProcessorSpec) -> bool:

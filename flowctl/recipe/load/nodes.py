@@ -1,4 +1,4 @@
-"""Routers, gates, approvals, webhooks, data and schemas in recipes: reading and validation."""
+"""Routers, gates, approvals, events, webhooks, data and schemas in recipes: reading and checks."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Any
 
 from flowctl.model.addresses import processor_of, socket_name
 from flowctl.model.calls import field_paths
+from flowctl.model.calls.awaited_events import WAIT_PREFIX
 from flowctl.model.declarations import declared_fields
 from flowctl.model.networks.flow import (
     PlugKind,
@@ -20,6 +21,7 @@ from flowctl.model.networks.flow import (
 )
 from flowctl.model.networks.nodes import (
     CANVASES,
+    HOLDING,
     REJECTING,
     SOURCELESS,
     UNMATCHED,
@@ -36,7 +38,7 @@ from flowctl.recipe.syntax.json_schema import schema_problem
 Values = Mapping[str, Any]
 Placed = Sequence[tuple[str, PlugSpec]]
 """Plugs with their paths in the recipe."""
-_WITHOUT_TASKS = CANVASES | {ProcessorType.SCHEMA, ProcessorType.APPROVAL}
+_WITHOUT_TASKS = CANVASES | HOLDING | {ProcessorType.SCHEMA}
 _LONGEST_BATCH_WAIT = 300.0
 """Seconds; RabbitMQ takes back deliveries that are not acknowledged within 30 minutes."""
 _OF_APPROVALS = frozenset(
@@ -53,6 +55,8 @@ _OF_APPROVALS = frozenset(
         "tags",
     }
 )
+_OF_WAITS = frozenset({"task", "queue", "priority"})
+_OF_EVENTS = _OF_WAITS | {"named_by", "timeout", "webhook", "tags"}
 INLINE = tuple(kind.value for kind in InlineKind)
 """The keys of a socket that contain an object or its URL."""
 _HEADER = r"[A-Za-z0-9][A-Za-z0-9_-]*"
@@ -133,6 +137,7 @@ def _check_socket(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: No
         ("routes", bool(socket.routes), ProcessorType.ROUTER),
         ("link", bool(socket.link), ProcessorType.APPROVAL),
         ("with_approver", socket.with_approver, ProcessorType.APPROVAL),
+        ("named_by", bool(socket.named_by), ProcessorType.EVENT),
         (
             socket.inline.kind.value if socket.inline else "",
             bool(socket.inline),
@@ -163,7 +168,7 @@ def _check_socket(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: No
 
 
 def _check_max_rounds(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Notes) -> None:
-    if socket.max_rounds is None or owner.type is ProcessorType.APPROVAL:  # it lists its own keys
+    if socket.max_rounds is None or owner.type in HOLDING:  # it lists its own keys
         return
     if not owner.may_return_compositions:
         notes.add(path, "only a task of an App can return a call of itself", "remove it")
@@ -180,7 +185,7 @@ def _check_pure(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Note
 
 
 def _check_at_most_once(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Notes) -> None:
-    if not socket.at_most_once or owner.type is ProcessorType.APPROVAL:  # it lists its own keys
+    if not socket.at_most_once or owner.type in HOLDING:  # it lists its own keys
         return
     if owner.network or owner.type is not ProcessorType.TASK:
         notes.add(path, f"{owner.name} has no tasks", "mark the tasks that it leads to")
@@ -191,7 +196,7 @@ def _check_at_most_once(path: str, owner: ProcessorSpec, socket: SocketSpec, not
 
 
 def _check_hide_input(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Notes) -> None:
-    if not socket.hide_input or owner.type is ProcessorType.APPROVAL:  # it lists its own keys
+    if not socket.hide_input or owner.type in HOLDING:  # it lists its own keys
         return
     if owner.network or owner.type is not ProcessorType.TASK:
         notes.add(path, f"{owner.name} has no tasks", "send such inputs directly to a task")
@@ -245,12 +250,34 @@ def _check_schema(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: No
 def _check_approval(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Notes) -> None:
     if not is_without_code(owner):
         notes.add(f"processors.{owner.name}.source", "an approval runs no code", "remove it")
+    _check_keys(path, socket, _OF_APPROVALS, "an approval", notes)
+
+
+def _check_event(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Notes) -> None:
+    if not is_without_code(owner):
+        remedy = "remove it, or give the tasks another processor"
+        notes.add(f"processors.{owner.name}.source", "an event runs no code", remedy)
+    is_wait = socket.name.startswith(WAIT_PREFIX)
+    other = socket.name.removeprefix(WAIT_PREFIX) if is_wait else WAIT_PREFIX + socket.name
+    if all(sibling.name != other for sibling in owner.sockets):
+        notes.add(path, f"{socket.name} needs the socket {other} beside it", "add it")
+    if not (is_wait or socket.named_by):
+        notes.add(path, '"named_by" is missing', "add the field with the name of an event")
+    if is_wait:
+        _check_keys(path, socket, _OF_WAITS, "a wait for an event", notes)
+    else:
+        _check_keys(path, socket, _OF_EVENTS, "an event", notes)
+
+
+def _check_keys(
+    path: str, socket: SocketSpec, allowed: frozenset[str], noun: str, notes: Notes
+) -> None:
     plain = SocketSpec(name=socket.name)
     for field in declared_fields(SocketSpec):
-        if field.key.name in _OF_APPROVALS:
+        if field.key.name in allowed:
             continue
         if getattr(socket, field.name) != getattr(plain, field.name):
-            message = f'"{field.key.name}" does not apply to an approval'
+            message = f'"{field.key.name}" does not apply to {noun}'
             notes.add(
                 f"{path}.{field.key.name}", message, "put it on the socket before or after it"
             )
@@ -263,6 +290,7 @@ def _check_router(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: No
 
 _RULES: dict[ProcessorType, Callable[[str, ProcessorSpec, SocketSpec, Notes], None]] = {
     ProcessorType.APPROVAL: _check_approval,
+    ProcessorType.EVENT: _check_event,
     ProcessorType.DATA: _check_data,
     ProcessorType.SCHEMA: _check_schema,
     ProcessorType.ROUTER: _check_router,
@@ -306,9 +334,9 @@ def _check_inbound(path: str, plug: PlugSpec, target: ProcessorSpec, notes: Note
     )
     if target.type is ProcessorType.DATA:
         notes.add(f"{path}.to", f"{target.name} is a data processor, which has no input")
-    if target.type is ProcessorType.APPROVAL and (plug.argument or plug.gather):
+    if target.type in HOLDING and (plug.argument or plug.gather):
         key = "argument" if plug.argument else "gather"
-        message = f"{target.name} is an approval, which holds single values"
+        message = f"{target.name} is an {target.type}, which holds single values"
         notes.add(f"{path}.{key}", message, "combine them in a function before it")
     if socket and socket.wait_all and (plug.argument or plug.gather):
         key = "argument" if plug.argument else "gather"

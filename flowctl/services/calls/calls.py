@@ -34,6 +34,7 @@ from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, Call
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.cancellation_keys import ANYWHERE, Cancellable, Recipient
 from flowctl.model.calls.field_paths import text_at, unread
+from flowctl.model.calls.held_calls import HeldQuery
 from flowctl.model.calls.joining import JOIN_TIMEOUT, JOINED_BY, JOINED_WITH, needs
 from flowctl.model.calls.messages import (
     DEFAULT_OPTIONS,
@@ -43,6 +44,7 @@ from flowctl.model.calls.messages import (
     SendOptions,
 )
 from flowctl.model.calls.values import BYTES, JSON
+from flowctl.model.calls.waits import REASONS
 from flowctl.model.ids import CallId, RunId, is_id
 from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket, Track
@@ -255,6 +257,12 @@ def messages(
 
     `ids` are the ids of the calls (`call_ids`), where the key belongs to more than this socket.
     """
+    if socket.spec.named_by:
+        from flowctl.services.calls import sent_events  # its imports take time
+
+        sent_events.check(socket, payloads)
+        if not options.key:
+            ids, options = sent_events.ids_by_value(control, socket, payloads, options)
     payloads = sendable(control, socket.network, payloads, socket.name)
     if socket.task and socket.task.result and not options.is_checked:
         from flowctl.services.calls import argument_checks  # its imports take time
@@ -401,8 +409,8 @@ def _waiting_sentence(control: Control, call_id: CallId) -> str:
     with suppress(StateDenied):  # callers read no held calls
         if traffic.approvals.decisions([call_id]):
             return "the call has a decision, and waits for the scheduler or a worker"
-        if stored_calls.count_approvals(control, ids=[call_id]):
-            return "the call waits for a decision"
+        for held in traffic.held.counts(HeldQuery(ids=[call_id])):
+            return f"the call waits for {REASONS[held.reason]}"
     return "the value waits in a join: values of other arguments are missing"
 
 

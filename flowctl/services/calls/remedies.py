@@ -118,7 +118,7 @@ def _of_left_step(control: Control, state: RunState) -> str:
 
 
 def _of_open_calls(control: Control, state: RunState) -> str:
-    """Return the remedy for a run that waits only for decisions, and for values of joins."""
+    """Return the remedy for a run that waits only for decisions, events, and values of joins."""
     for calls in state.waits:
         if calls.status is RunStatus.APPROVAL:
             call_id = calls.call[:12]
@@ -127,6 +127,11 @@ def _of_open_calls(control: Control, state: RunState) -> str:
     failed = control.store.traffic.calls.with_status(state.id, [CallStatus.FAILED])
     if retriable := retry_checks.retriable(control, failed_calls.not_retried(control, failed))[0]:
         return of_failure(control, retriable[0])
+    if state.count(RunStatus.EVENT) or state.count(RunStatus.KEPT):
+        return (
+            "wait longer for the event or its step; `flowctl ls waits` has the names and timeouts; "
+            f"or end the run: flowctl cancel --run {state.id}"
+        )
     return (
         "wait longer if the value that `flowctl ls joins` lists as missing will still be sent, "
         f"or end the run: flowctl cancel --run {state.id}"

@@ -144,7 +144,7 @@ def read(socket: Socket, headers: Headers, body: bytes) -> Delivery | Verificati
     )
     if not key and scheme is not Scheme.NONE:  # such as a command of Slack, which has a unique body
         key = hashlib.sha256(body).hexdigest()
-    payload = _with_headers(webhook, raw if webhook.raw else value, headers)
+    payload = _as_event(socket, _with_headers(webhook, raw if webhook.raw else value, headers))
     # Workers fetch every ID, also that of an incomplete reference.
     if payload.content_type != BYTES and (ids_in(payload.body) or references_in(payload.body)):
         raise InvalidInput(
@@ -152,6 +152,15 @@ def read(socket: Socket, headers: Headers, body: bytes) -> Delivery | Verificati
         )
     # By the ID of the socket, not by its queue: a repeat may arrive after a renaming.
     return Delivery(payload, SendOptions(key=key, is_checked=True), call_ids(socket.id, key, [0]))
+
+
+def _as_event(socket: Socket, payload: Payload) -> Payload:
+    """Return the body for an event without the fields that its type lacks; others unchanged."""
+    if not socket.spec.named_by or payload.content_type == BYTES:
+        return payload
+    from flowctl.recipe.load import event_checks  # its imports take time
+
+    return Payload(body=event_checks.declared_only(socket.spec, payload.body))
 
 
 def _webhook(socket: Socket) -> Webhook:

@@ -16,7 +16,7 @@ from flowctl.model.addresses import QueueName, is_dead
 from flowctl.model.cluster.fleet import Worker
 from flowctl.model.cluster.placement import Fleet
 from flowctl.model.networks.flow import Processor
-from flowctl.model.networks.nodes import ProcessorType
+from flowctl.model.networks.nodes import HOLDING
 from flowctl.model.states import AgentStatus, WorkerStatus
 from flowctl.services.leader.fleet_cache import CachedFleet
 from flowctl.services.leader.flow_cache import CachedFlows
@@ -149,7 +149,7 @@ def _is_free(worker: Worker) -> bool:
 def _delays_calls(processor: Processor) -> bool:
     """Return whether messages may wait although a worker is free."""
     spec = processor.spec
-    if spec.rate or spec.type is ProcessorType.APPROVAL:
+    if spec.rate or spec.type in HOLDING:
         return True
     return any(socket.rate or socket.has_partitions for socket in spec.sockets)
 

@@ -212,6 +212,10 @@ def _notes_on_changes(
     if changes.new and origin is not Origin.VERSION:
         notes += former_rights.warnings(control, spec.name)
         notes += renamed_queues.former_name_warnings(control, spec.name)
+    if changes.of("socket"):
+        from flowctl.services.networks import changed_events
+
+        notes += changed_events.warnings(control, changes)
     if recipe.parameters:
         from flowctl.services.networks import changed_types
 

@@ -56,7 +56,12 @@ _MOST_SENT = 1000
 """Calls of a run without a record that get a location."""
 _SHORT_QUEUE = 200
 """Dead letters up to which a queue is searched for a call; RabbitMQ has to deliver them all."""
-_HELD = {HoldReason.APPROVAL: RunStatus.APPROVAL, HoldReason.RETRY: RunStatus.RETRYING}
+_HELD = {
+    HoldReason.APPROVAL: RunStatus.APPROVAL,
+    HoldReason.EVENT: RunStatus.EVENT,
+    HoldReason.KEPT: RunStatus.KEPT,
+    HoldReason.RETRY: RunStatus.RETRYING,
+}
 
 
 def find(control: Control, selector: Selector, limit: int = ROWS) -> list[FoundRun]:

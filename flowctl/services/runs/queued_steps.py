@@ -62,6 +62,8 @@ class TaskDefinitions:
             self.names[socket_key] = short.get(address_of(*socket_key), socket.name)
             if spec and spec.type is ProcessorType.APPROVAL:
                 self.holds[socket_key] = RunStatus.APPROVAL
+            elif spec and spec.type is ProcessorType.EVENT:
+                self.holds[socket_key] = RunStatus.EVENT
             elif socket.spec.has_partitions or socket.spec.rate or (spec and spec.rate):
                 self.holds[socket_key] = RunStatus.HELD
             if not socket.spec.hide_input:

@@ -25,6 +25,8 @@ _KINDS = {
     RunStatus.RETRYING: WaitKind.RETRY,
     RunStatus.HELD: WaitKind.LIMIT,
     RunStatus.DELAYED: WaitKind.DELAY,
+    RunStatus.EVENT: WaitKind.EVENT,
+    RunStatus.KEPT: WaitKind.KEPT,
     RunStatus.JOIN: WaitKind.JOIN,
     RunStatus.QUEUED: WaitKind.QUEUE,
 }

@@ -24,6 +24,7 @@ from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
 from flowctl.model.calls.pointers import Path
 from flowctl.model.calls.values import NULL
 from flowctl.model.calls.waits import (
+    BY_NAME,
     FOR_A_TURN,
     JOIN,
     PARTITIONED,
@@ -143,7 +144,7 @@ def _with_groups(control: Control, socket: Socket, wait: Wait, most: int) -> Wai
     if wait.reason == HoldReason.LIMIT:
         failed = _failed_compositions(control, socket.queue, socket.spec.limit_name(socket.queue))
         wait = structs.replace(wait, failed=tuple(failed.values()))
-    if most and wait.reason in PARTITIONED:
+    if most and wait.reason in (*PARTITIONED, *BY_NAME):
         with suppress(StateDenied):  # payloads are hidden
             partitions, is_estimate = control.store.traffic.waits.partitions(
                 socket.queue, wait.reason, wait.count, most

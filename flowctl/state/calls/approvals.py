@@ -6,6 +6,8 @@ decision here: headers of a message prove nothing, since every sender can set th
 body, since a repeat of a key has the same ID: the record of a waiting call has the whole value.
 
 A call passes `arrive` twice: first it is held, and after its release it returns with its decision.
+
+Events and the waits for them are held and released in the same way; `event_matching.py` decides.
 """
 
 from __future__ import annotations
@@ -20,12 +22,13 @@ from peewee import SQL, fn
 from flowctl.errors import Conflict
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.approvals import ApprovalRequest, Decision, Verdict
-from flowctl.model.calls.held_calls import HoldReason
+from flowctl.model.calls.held_calls import UNTIL_DECIDED, HeldCall, HoldReason
 from flowctl.model.calls.inputs import keep_whole
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.tags import Selector
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.state.calls import event_matching
 from flowctl.state.calls.call_rows import OUTCOME, WITH_INPUT, call_row
 from flowctl.state.calls.held_calls import (
     IS_OPEN,
@@ -48,7 +51,9 @@ _COLUMNS = (*Decision.__struct_fields__, "is_released")
 _IS_NEW = SQL("is_released = 0")
 _LATE = (
     "SELECT call_id FROM held_call WHERE socket = {0} AND due_at IS NOT NULL AND due_at <= {1}"
-    f" AND reason = 'approval' ORDER BY due_at LIMIT {MOST_RELEASED}"
+    " AND reason || '' IN ('approval', 'event', 'kept')"
+    " AND (SELECT 1 FROM decision WHERE decision.call_id = held_call.call_id) IS NULL"
+    f" ORDER BY due_at LIMIT {MOST_RELEASED}"
 )
 
 
@@ -76,6 +81,9 @@ class Approvals(Repository):
         for ids in chunks(sorted(by_id)):
             self._sort([by_id[id_] for id_ in ids], arrived)
         _hold(self.database, arrived.held)
+        held = [request.held for request in arrived.held]
+        names = [(call.socket, call.partition) for call in held if call.partition]
+        event_matching.match(self.database, names)
         return arrived
 
     def _sort(self, requests: Sequence[ApprovalRequest], arrived: Arrived) -> None:
@@ -144,6 +152,9 @@ class Approvals(Repository):
     @writing
     def expire(self, ids: Collection[str]) -> None:
         """End the wait of those of these calls that have no decision."""
+        row = HeldCallRow
+        held = select(self.database, [row.socket], row.call_id.in_(sorted(ids)), IS_OPEN)
+        lock_held(self.database, {socket for (socket,) in held})  # against a match with an event
         now = self.database.clock.now()
         late = (
             Decision(call_id=CallId(id_), verdict=Verdict.EXPIRED, who="", comment="", at=now)
@@ -158,6 +169,19 @@ class Approvals(Repository):
         rows = look_up(self.database, _LATE, [(socket, now) for socket in sockets])
         return [CallId(id_) for (id_,) in rows]
 
+    def settle_events(self, sockets: Collection[QueueName]) -> None:
+        """End or free some of the events whose waits have ended; see `event_matching.py`."""
+        if self._has_unsettled():
+            self._settle(sockets)
+
+    @reading
+    def _has_unsettled(self) -> bool:
+        return event_matching.has_unsettled(self.database)
+
+    @writing
+    def _settle(self, sockets: Collection[QueueName]) -> None:
+        event_matching.settle(self.database, sockets)
+
     @reading
     def unreleased(self) -> list[CallId]:
         """Return some calls that have a new decision."""
@@ -169,7 +193,7 @@ class Approvals(Repository):
         """Move decided calls to the outbox; return the messages to publish."""
         database = self.database
         row = HeldCallRow
-        is_approval = row.call_id.in_(sorted(ids)), row.reason == HoldReason.APPROVAL, IS_OPEN
+        is_approval = row.call_id.in_(sorted(ids)), row.reason.in_(UNTIL_DECIDED), IS_OPEN
         held = select(database, [row.call_id, row.socket], *is_approval)
         lock_held(database, {socket for _, socket in held})
         # Again under the lock: a worker deletes the decision of an earlier attempt.
@@ -182,8 +206,12 @@ class Approvals(Repository):
     @writing
     def forget_ended(self) -> int:
         """Delete the released decisions for which no call waits; return their number."""
+        # An event that was purged after its delivery may return, and must not be delivered again.
+        may_return = (DecisionRow.verdict == Verdict.DELIVERED) & (
+            CallRow.status != CallStatus.FINISHED
+        )
         waits = CallRow.select(SQL("1")).where(
-            CallRow.id == DecisionRow.call_id, CallRow.status == CallStatus.WAITING
+            CallRow.id == DecisionRow.call_id, (CallRow.status == CallStatus.WAITING) | may_return
         )
         return delete(self.database, DecisionRow, DecisionRow.is_released == 1, ~fn.EXISTS(waits))
 
@@ -215,6 +243,20 @@ def _decisions(database: Database, ids: Collection[str]) -> dict[CallId, Decisio
     return by_call
 
 
+def _forget_earlier_decisions(database: Database, calls: Sequence[HeldCall]) -> None:
+    """Delete the decisions of calls that begin to wait again; a delivered event stays so."""
+    events = [call.message.id for call in calls if call.reason is HoldReason.KEPT]
+    decisions = _decisions(database, events).values()
+    delivered = {found.call_id for found in decisions if found.verdict is Verdict.DELIVERED}
+    for chunk in chunks(sorted(delivered)):
+        is_released = DecisionRow.call_id.in_(chunk), DecisionRow.is_released == 1
+        update(database, DecisionRow, is_released, is_released=0)
+    others = [call.message.id for call in calls if call.message.id not in delivered]
+    delete_keys(database, "decision", "call_id", others)
+    waits = (call.message.id for call in calls if call.reason is HoldReason.EVENT)
+    event_matching.free_events_of(database, waits)
+
+
 def _hold(database: Database, requests: Sequence[ApprovalRequest]) -> None:
     """Store calls with their records, and their requests in the outbox, with the server's times."""
     now = server_time(database)
@@ -226,7 +268,7 @@ def _hold(database: Database, requests: Sequence[ApprovalRequest]) -> None:
         due_at = call.due_at and now + (call.due_at - call.since)
         held.append((structs.replace(call, since=now, due_at=due_at), 0))
         rows.append(call_row(database, request.record, given.text, given.type))
-    delete_keys(database, "decision", "call_id", [request.record.id for request in requests])
+    _forget_earlier_decisions(database, [call for call, _ in held])
     insert_held(database, held)
     for chunk in chunks_by_size(rows, WITH_INPUT.index("input")):
         upsert(database, "call", WITH_INPUT, chunk, OUTCOME)

@@ -19,7 +19,7 @@ from msgspec import structs
 from peewee import SQL, fn
 
 from flowctl.model.addresses import NO_QUEUE, QueueName, network_of, prefix_end, queue_prefix
-from flowctl.model.calls.held_calls import HeldCall, HeldCount, HeldQuery, HoldReason
+from flowctl.model.calls.held_calls import UNTIL_DECIDED, HeldCall, HeldCount, HeldQuery, HoldReason
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions, rank_of
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.values import Value
@@ -208,7 +208,7 @@ def _selection(query: HeldQuery) -> list[Any]:
         where.append(row.call_id.in_(sorted(query.ids)))
     if query.due_before:
         where.append(row.due_at <= query.due_before)
-    if query.reason is HoldReason.APPROVAL:  # nobody can decide at a removed socket
+    if query.reason in UNTIL_DECIDED:  # nobody can decide at a removed socket
         where.append(row.socket.in_(SocketRow.select(SocketRow.queue)))
     if query.run_id:
         later = (row.run_id == query.run_id) & SQL("run_id <> call_id")
@@ -311,7 +311,7 @@ def release_held(
 
 def _withdraw_approvals(database: Database, calls: Sequence[HeldCall]) -> None:
     """Record that removed calls no longer await a decision; they now end like any queued call."""
-    for chunk in chunks([call.message.id for call in calls if call.reason is HoldReason.APPROVAL]):
+    for chunk in chunks([call.message.id for call in calls if call.reason in UNTIL_DECIDED]):
         update(database, CallRow, [CallRow.id.in_(chunk), is_waiting()], status=CallStatus.QUEUED)
 
 

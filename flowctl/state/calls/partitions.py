@@ -76,7 +76,8 @@ MOST_DUE = 1000
 """Due rows of a socket that one transaction handles."""
 # `look_up` runs a query once for each tuple, whose values are `{0}`, `{1}` and so on.
 _OWN_DUE = (
-    "FROM held_call WHERE socket = {0} AND due_at IS NOT NULL AND reason <> 'approval'"
+    "FROM held_call WHERE socket = {0} AND due_at IS NOT NULL"
+    " AND reason NOT IN ('approval', 'event', 'kept')"
     " AND due_at <= {1} ORDER BY due_at"
 )
 _SHARED_DUE = (

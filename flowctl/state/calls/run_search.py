@@ -57,6 +57,8 @@ _HELD_FOR: dict[RunStatus, tuple[str, ...]] = {
     RunStatus.RUNNING: ("running",),
     RunStatus.RETRYING: (HoldReason.RETRY,),
     RunStatus.APPROVAL: (HoldReason.APPROVAL,),
+    RunStatus.EVENT: (HoldReason.EVENT,),
+    RunStatus.KEPT: (HoldReason.KEPT,),
     RunStatus.HELD: (HoldReason.LIMIT, HoldReason.FAIR, HoldReason.DEBOUNCE),
 }
 _SILENT = (AgentStatus.SUSPECT, AgentStatus.LOST)

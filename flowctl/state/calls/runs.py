@@ -109,6 +109,8 @@ FEW_OPEN_CALLS = 1000
 
 _STATUS_OF_HELD: dict[str, RunStatus] = {
     HoldReason.APPROVAL: RunStatus.APPROVAL,
+    HoldReason.EVENT: RunStatus.EVENT,
+    HoldReason.KEPT: RunStatus.KEPT,
     HoldReason.RETRY: RunStatus.RETRYING,
     "running": RunStatus.RUNNING,
 }
@@ -302,7 +304,7 @@ class _StateReader:
                 queue=queue_of(network, socket),
                 count=count,
                 call=call_id,
-                is_exempt=is_delayed_send or status is RunStatus.JOIN,
+                is_exempt=is_delayed_send or status in (RunStatus.JOIN, RunStatus.KEPT),
                 held_for="" if is_decided else held_for or "",
             )
             self._waits[run_id].append(calls)

@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from peewee import SQL, fn
 
 from flowctl.model.addresses import NO_QUEUE, QueueName, network_of
-from flowctl.model.calls.held_calls import HoldReason
+from flowctl.model.calls.held_calls import UNTIL_DECIDED, HoldReason
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.waits import DELAY, JOIN, WaitGroup
 from flowctl.model.ids import CallId
@@ -43,7 +43,7 @@ _DUE = (
     "SELECT socket, reason, due_at FROM held_call"
     " WHERE socket = {0} AND due_at IS NOT NULL AND reason || '' = {1} ORDER BY due_at LIMIT 1"
 )
-_HAS_DUE_TIME = (HoldReason.APPROVAL, HoldReason.DEBOUNCE, HoldReason.RETRY)
+_HAS_DUE_TIME = (*UNTIL_DECIDED, HoldReason.DEBOUNCE, HoldReason.RETRY)
 _VALUES = "SELECT socket, COUNT(*) FROM slot WHERE socket = {0} GROUP BY socket"
 _UNUSED_VALUES = (
     "SELECT socket, COUNT(*) FROM slot WHERE socket = {0} AND"

@@ -870,20 +870,24 @@ _IS_HELD = (
     "EXISTS (SELECT 1 FROM held_call WHERE held_call.call_id = decision.call_id"
     " AND reason <> 'ended' AND reason = 'approval')"
 )
+_IS_MATCH = "(verdict IN ('received', 'delivered'))"
 _UNTIL_CARRIED_OUT = Kept("The scheduler deletes a decision when a worker has carried it out.")
 DECISION = Declaration(
     table=traffic_tables.DecisionRow,
     network=Indirect("It is that of the held call, and later that of its record."),
     # The scheduler decides at a timeout. People decide only about calls that are held, and change
-    # no decision.
+    # no decision. Workers match events with waits, and decide nothing else.
     rights=Rights(
         rows=if_limited(f"{_IS_HELD} OR EXISTS (SELECT 1 FROM call WHERE id = decision.call_id)"),
         writes={
             "approve": "INSERT",
-            "agent": "DELETE",
+            "agent": "INSERT, UPDATE (is_released), DELETE",
             "scheduler": "INSERT, UPDATE (is_released), DELETE",
         },
-        limits={"INSERT": f"{NO_PERSON} OR is_released = 0 AND {_IS_HELD}"},
+        limits={
+            "INSERT": f"{NO_PERSON} AND (flowctl_may('scheduler') OR {_IS_MATCH})"
+            f" OR flowctl_may('approve') AND is_released = 0 AND {_IS_HELD} AND NOT {_IS_MATCH}"
+        },
         author="who",
     ),
     scope=_READ_BY_ID,

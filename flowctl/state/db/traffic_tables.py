@@ -288,7 +288,7 @@ class DecisionRow(Table):
     comment = TextField()
     at = TimeColumn()
     is_released = BigIntegerField()
-    """1 once its call has left the held calls."""
+    """1 once its call has left the held calls; 2 while an event is reserved for a wait."""
     person = TextField()
 
 

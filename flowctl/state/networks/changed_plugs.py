@@ -21,11 +21,11 @@ from flowctl.model.addresses import (
     queue_of,
     socket_of,
 )
-from flowctl.model.calls.held_calls import HoldReason
+from flowctl.model.calls.held_calls import UNTIL_DECIDED
 from flowctl.model.calls.messages import REMOVED, Failure
 from flowctl.model.networks.flow import PlugSpec, ProcessorSpec, SocketSpec
 from flowctl.model.networks.naming import plug_queue
-from flowctl.model.networks.nodes import ProcessorType
+from flowctl.model.networks.nodes import HOLDING, ProcessorType
 from flowctl.model.states import CallStatus
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.changes.renames import with_new_argument
@@ -88,24 +88,27 @@ def _with_former_names(database: Database, network: str, plugs: list[str]) -> li
 
 
 def _protect_approvals(database: Database, changes: Changes) -> None:
-    """Refuse another type for an approval at which calls wait.
+    """Refuse another type for an approval or event at which calls wait.
 
     They would wait for ever, or run although they were rejected.
     """
     for change in changes.of("processor", "update"):
         before, after = (
-            isinstance(spec, ProcessorSpec) and spec.type is ProcessorType.APPROVAL
+            spec.type if isinstance(spec, ProcessorSpec) else None
             for spec in (change.before, change.after)
         )
-        if before and not after:
+        if before in HOLDING and after is not before:
             row = HeldCallRow
             prefix = processor_queue_prefix(changes.network, change.name)
             sockets = SocketRow.select(SocketRow.queue).where(SocketRow.queue.startswith(prefix))
-            where = row.socket.in_(sockets), row.reason == HoldReason.APPROVAL
+            where = row.socket.in_(sockets), row.reason.in_(UNTIL_DECIDED)
             if held := count(database, row, *where):
+                is_approval = before is ProcessorType.APPROVAL
                 raise Refused(
-                    f"{change.name} must stay an approval while it holds {plural(held, 'call')}",
-                    remedy="decide about them, or purge them; they are in: flowctl ls approvals",
+                    f"{change.name} must stay an {before} while it holds {plural(held, 'call')}",
+                    remedy="decide about them, or purge them; they are in: flowctl ls approvals"
+                    if is_approval
+                    else "let them end, or purge them; they are in: flowctl ls waits",
                 )
 
 

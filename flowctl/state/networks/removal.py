@@ -13,7 +13,7 @@ from typing import Any
 from peewee import SQL, fn
 
 from flowctl.model.addresses import QueueName, named_queue
-from flowctl.model.calls.held_calls import HoldReason
+from flowctl.model.calls.held_calls import UNTIL_DECIDED
 from flowctl.model.calls.messages import REMOVED, Failure
 from flowctl.model.states import ALIVE, CallStatus, Desired
 from flowctl.state.db.bulk_sql import chunks
@@ -92,7 +92,7 @@ def forget_used_values(database: Database, is_chosen: Any) -> None:
 
 def _approval_ids(socket: QueueName) -> Any:
     row = HeldCallRow
-    return row.select(row.call_id).where(row.socket == socket, row.reason == HoldReason.APPROVAL)
+    return row.select(row.call_id).where(row.socket == socket, row.reason.in_(UNTIL_DECIDED))
 
 
 def _value_ids(socket: QueueName) -> Any:

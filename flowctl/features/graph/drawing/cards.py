@@ -214,6 +214,10 @@ def _wait(wait: Wait, now: datetime | None) -> Fact:
         nouns = [f"await {wait.awaited}", "in joins", "joins"]
     elif wait.reason == HoldReason.APPROVAL:
         nouns = ["await a person", "to decide"]
+    elif wait.reason == HoldReason.EVENT:
+        nouns = ["await an event", "await event", "wait"]
+    elif wait.reason == HoldReason.KEPT:
+        nouns = ["kept for a step", "kept"]
     if now and wait.oldest_at:
         oldest = span(max(0.0, (now - wait.oldest_at).total_seconds()))
         nouns[:0] = [f"{noun}, {oldest}" for noun in nouns[:2]]

@@ -51,6 +51,7 @@ STATUS_TONES: dict[str, Tone] = {
     ),
     **dict.fromkeys(("paused", "suspect", "waiting", "received", "cancelled", "warn"), Tone.WARN),
     **dict.fromkeys(("approval", "join", "held", "undecided", "withdrawn", "partial"), Tone.WARN),
+    "event": Tone.WARN,
     **dict.fromkeys(("overdue", "missed", "lagging", "bottleneck", "limited"), Tone.WARN),
     **dict.fromkeys(("failing", "stalled", "silent"), Tone.BAD),
     **dict.fromkeys(("error", "failed", "fail", "lost", "unreachable", "dead letter"), Tone.BAD),

@@ -29,6 +29,8 @@ class State(Enum):
     FAILED = auto()
     APPROVAL = auto()
     RETRYING = auto()
+    EVENT = auto()
+    KEPT = auto()
     HELD = auto()
     RUNNING = auto()
     QUEUED = auto()
@@ -48,6 +50,8 @@ _WORDS = {
     State.FAILED: ("✗", Tone.BAD, ("failed",)),
     State.APPROVAL: ("◌", Tone.WAITING, ("waiting for a person", "to decide")),
     State.RETRYING: ("↻", Tone.WARN, ("retrying", "retry")),
+    State.EVENT: ("◌", Tone.WAITING, ("waiting for an event", "event")),
+    State.KEPT: ("◌", Tone.WAITING, ("kept for a step", "kept")),
     State.HELD: ("◌", Tone.WAITING, ("held",)),
     State.RUNNING: ("●", Tone.WARN, ("running", "run")),
     State.QUEUED: ("◇", Tone.WAITING, ("waiting", "wait")),
@@ -79,6 +83,8 @@ _OF_RUN = {
     RunStatus.RUNNING: State.RUNNING,
     RunStatus.RETRYING: State.RETRYING,
     RunStatus.APPROVAL: State.APPROVAL,
+    RunStatus.EVENT: State.EVENT,
+    RunStatus.KEPT: State.KEPT,
     RunStatus.JOIN: State.JOIN,
     RunStatus.HELD: State.HELD,
     RunStatus.DELAYED: State.DELAYED,

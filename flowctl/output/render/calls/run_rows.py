@@ -21,7 +21,14 @@ from flowctl.output.render.calls.part_names import part_names
 
 _MOST_STEPS = 5
 """Of a chain in a label."""
-_WAITS = (RunStatus.APPROVAL, RunStatus.RETRYING, RunStatus.HELD, RunStatus.DELAYED)
+_WAITS = (
+    RunStatus.APPROVAL,
+    RunStatus.RETRYING,
+    RunStatus.EVENT,
+    RunStatus.KEPT,
+    RunStatus.HELD,
+    RunStatus.DELAYED,
+)
 """A list counts the parts with these statuses."""
 
 
@@ -194,7 +201,7 @@ def _progress(node: RunNode, progress: Progress) -> Iterator[Span]:
     at_least = "+" if node.missing else ""
     for status in _WAITS:
         if number := statuses[status]:
-            is_plural = status is RunStatus.APPROVAL and number > 1
+            is_plural = status in (RunStatus.APPROVAL, RunStatus.EVENT) and number > 1
             yield Span(f", {number:,}{at_least} {status}{'s' if is_plural else ''}", Tone.WARN)
     yield from _caught(
         sum(part.problems for part in node.children if part.status is RunStatus.DONE)

@@ -48,6 +48,7 @@ _LOOKS = {
     Activity.QUEUE: ("░", Tone.WAITING),
     Activity.QUEUE_OR_DELAY: ("░", Tone.WAITING),
     Activity.DELAY: ("·", Tone.DIM),
+    Activity.EVENT: ("·", Tone.DIM),
     Activity.JOIN: ("·", Tone.DIM),
     Activity.LIMIT: ("▒", Tone.WAITING),
     Activity.LIMIT_OR_QUEUE: ("▒", Tone.WAITING),

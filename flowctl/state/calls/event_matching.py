@@ -1,0 +1,93 @@
+"""Gives each kept event to one wait with the same name, oldest first.
+
+A match writes two decisions, and the `comment` of each has the ID of the other call:
+
+- The wait is `RECEIVED`. It is released like a decided approval, and finishes with the event.
+- The event is `DELIVERED`, but stays held (`RESERVED`) until the wait has ended.
+
+If the wait has finished, `settle` lets the event end, too. If the wait was cancelled or purged
+instead, both decisions are deleted, and the event is free for the next wait. So an event ends as
+delivered only if exactly one wait has it as its result.
+
+All of this, and each timeout, happens under the lock of the held calls.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable
+
+from peewee import SQL
+
+from flowctl.model.addresses import QueueName
+from flowctl.model.calls.approvals import Verdict
+from flowctl.model.calls.awaited_events import socket_pair
+from flowctl.model.states import CallStatus
+from flowctl.state.calls.held_calls import lock_held
+from flowctl.state.db.bulk_sql import chunks, delete_keys, insert_new, look_up
+from flowctl.state.db.database import Database
+from flowctl.state.db.fields import micros
+from flowctl.state.db.rows import delete, update
+from flowctl.state.db.traffic_tables import DecisionRow
+
+RESERVED = 2
+"""`is_released` of an event whose wait has not ended yet."""
+_IS_RESERVED = f"is_released = {RESERVED}"
+_COLUMNS = ("call_id", "verdict", "who", "comment", "at", "person", "is_released")
+_UNMATCHED = """SELECT seq, socket, partition, call_id FROM held_call
+WHERE socket = {0} AND partition = {1} AND reason IN ('event', 'kept')
+AND (SELECT 1 FROM decision WHERE decision.call_id = held_call.call_id) IS NULL
+AND (SELECT status FROM call WHERE id = held_call.call_id) = 'waiting' ORDER BY seq LIMIT {2}"""
+_STATUS_OF_WAIT = "(SELECT status FROM call WHERE id = decision.comment)"
+_ENDED = f"""SELECT call_id, comment, {_STATUS_OF_WAIT} FROM decision
+WHERE {_IS_RESERVED} AND COALESCE({_STATUS_OF_WAIT}, '') <> 'waiting' LIMIT {{0}}"""
+_HELD = "SELECT call_id, socket, partition FROM held_call WHERE call_id = {0} AND reason <> 'ended'"
+_MOST_SETTLED = 500
+
+
+def match(database: Database, arrivals: Collection[tuple[QueueName, str]]) -> None:
+    """Pair the events and waits under some names; the caller has locked the held calls.
+
+    `arrivals` has the socket and the name of each event or wait that has become free.
+    """
+    names = sorted({(*socket_pair(socket), name) for socket, name in arrivals})
+    looks = [(socket, name, len(arrivals)) for *sockets, name in names for socket in sockets]
+    free = defaultdict[tuple[str, str], list[str]](list)
+    for _, socket, name, call_id in sorted(look_up(database, _UNMATCHED, looks)):
+        free[socket, name].append(call_id)
+    now = micros(database.clock.now())
+    rows: list[tuple[object, ...]] = []
+    for events, waits, name in names:
+        for event, wait in zip(free[events, name], free[waits, name], strict=False):
+            rows.append((wait, Verdict.RECEIVED.value, "", event, now, "", 0))
+            rows.append((event, Verdict.DELIVERED.value, "", wait, now, "", RESERVED))
+    insert_new(database, "decision", _COLUMNS, rows)
+
+
+def free_events_of(database: Database, waits: Iterable[str]) -> None:
+    """End the reservations for waits that begin again; the caller has locked the held calls."""
+    for chunk in chunks(sorted(waits)):
+        delete(database, DecisionRow, DecisionRow.comment.in_(chunk), SQL(_IS_RESERVED))
+
+
+def has_unsettled(database: Database) -> bool:
+    """Return whether an event is reserved for a wait that has ended."""
+    return bool(look_up(database, _ENDED, [(1,)]))
+
+
+def settle(database: Database, sockets: Collection[QueueName]) -> None:
+    """End or free some events whose waits have ended; `sockets` are those of all events."""
+    lock_held(database, sockets)
+    delivered = []
+    freed = {}
+    for event, wait, status in look_up(database, _ENDED, [(_MOST_SETTLED,)]):
+        # Without its record, the wait may have finished, and a second delivery could repeat work.
+        if status in (CallStatus.FINISHED, None):
+            delivered.append(event)
+        else:
+            freed[event] = wait
+    if delivered:
+        update(database, DecisionRow, [DecisionRow.call_id.in_(delivered)], is_released=0)
+    delete_keys(database, "decision", "call_id", [*freed, *freed.values()])
+    held = look_up(database, _HELD, [(event,) for event in freed])
+    match(database, [(socket, name) for _, socket, name in held])

@@ -1,0 +1,183 @@
+"""Steps that wait for events, in both databases."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterator
+from datetime import timedelta
+from decimal import Decimal
+from typing import Any
+
+import pytest
+
+from flowctl import CallFailed, LocalFlow
+from flowctl.errors import InvalidArguments, NotFound, Refused
+from flowctl.model.calls.approvals import Verdict
+from flowctl.services.calls import approvals
+from flowctl.services.waits import waits
+from tests.event_app import Extension, Payment, app, book, dun, extended, paid, review, trial
+from tests.scoped_app import flow, retry
+
+__all__ = ["flow"]
+
+NINE = Payment("A", Decimal(9))
+
+
+@pytest.fixture
+def local() -> Iterator[LocalFlow]:
+    with LocalFlow() as opened:
+        opened.load(app)
+        yield opened
+
+
+def held(flow: LocalFlow) -> dict[str, int]:
+    return {wait.name: wait.count for wait in waits.list_waits(flow._control, "billing")}
+
+
+def failure_types(flow: LocalFlow) -> list[str]:
+    return [call.failure.type for call in flow.failures() if call.failure]
+
+
+@pytest.mark.parametrize("after", ["1d", "3d30m", "6d"], ids=["first", "between", "second"])
+def test_a_payment_ends_the_dunning_once(local: LocalFlow, after: str) -> None:
+    dunning = dun.send("A")
+    local.advance(after)
+    event = paid.send(NINE)
+    assert paid.send(NINE).id == event.id
+    assert (dunning.result(), event.result()) == ("paid 9", dunning.id)
+    assert paid.send(NINE).result() == dunning.id
+    assert held(local) == {}
+
+
+def test_an_early_event_is_kept_for_one_of_two_runs(flow: LocalFlow) -> None:
+    event = paid.send(NINE)
+    flow.advance("1d")
+    assert held(flow) == {"events.paid@kept": 1}
+    first, second, other = dun.send("A"), dun.send("A"), dun.send("B")
+    assert held(flow) == {"events.wait_for_paid@event": 2}
+    assert [run.result() for run in (first, second, other)] == ["paid 9", "suspended", "suspended"]
+    assert event.result() == first.id
+
+
+def test_a_late_event_fails_as_undelivered_and_can_be_retried(flow: LocalFlow) -> None:
+    assert dun.call("A") == "suspended"
+    event = paid.send(NINE)
+    with pytest.raises(CallFailed, match="undelivered: no step waited for this event within 2d"):
+        event.result()
+    again = dun.send("A")
+    assert paid.send(NINE).id == event.id
+    assert held(flow) == {"events.wait_for_paid@event": 1}
+    retry(flow)
+    assert (again.result(), event.result()) == ("paid 9", again.id)
+
+
+def test_waits_and_events_with_one_name_meet_in_their_order(local: LocalFlow) -> None:
+    runs = [dun.send("A"), dun.send("A")]
+    for amount in (1, 2, 3):
+        paid.send(Payment("A", Decimal(amount)))
+    assert [run.result() for run in runs] == ["paid 1", "paid 2"]
+    local.advance("3d")
+    assert failure_types(local) == ["undelivered"]
+
+
+def test_a_key_decides_what_a_repeat_is(local: LocalFlow) -> None:
+    run = trial.send(Extension(7, 0), 7, 0)
+    for key in ("first", "second", "second"):
+        local.advance("10d" if key == "first" else "1d")
+        extended.send(Extension(7, 5), key=key)
+    with pytest.warns(UserWarning, match="other arguments"):
+        extended.send(Extension(7, 100), key="second")
+    assert run.result() == 10
+
+
+def test_a_cancelled_wait_leaves_the_event_to_the_next(flow: LocalFlow) -> None:
+    first, second = dun.send("A"), dun.send("A")
+    first.cancel(run=True)
+    assert paid.send(NINE).result() == second.id
+
+
+def test_an_event_is_free_again_if_its_wait_is_cancelled_after_the_match(flow: LocalFlow) -> None:
+    first, second = dun.send("A"), dun.send("A")
+    decided = flow._queue.scheduler._decided
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(decided, "run", lambda: 0)  # the scheduler is away
+        event = paid.send(NINE)
+        assert flow._control.store.traffic.approvals.decisions([event.id])
+        first.cancel(run=True)
+    flow.resume()
+    assert (second.result(), event.result()) == ("paid 9", second.id)
+
+
+def test_a_cancelled_event_reaches_no_wait(local: LocalFlow) -> None:
+    paid.send(NINE).cancel()
+    assert dun.call("A") == "suspended"
+
+
+def test_a_task_sends_an_event_only_if_it_succeeds(local: LocalFlow) -> None:
+    dunning = dun.send("A")
+    book.send(NINE, fails=True)
+    assert (failure_types(local), dunning.done()) == (["ValueError"], False)
+    sent = book.call(NINE, fails=False)
+    assert (dunning.result(), paid.handle(sent).result()) == ("paid 9", dunning.id)
+    assert paid.send(NINE).id == sent
+
+
+def test_all_senders_agree_on_repeats(local: LocalFlow) -> None:
+    document = {"bank": None, "amount": "9", "invoice": "A"}
+    delivery = local.deliver("events.paid", document | {"attempt": 2})
+    assert delivery is not None
+    handles = [local.send("events.paid", document), asyncio.run(paid.asend(NINE))]
+    assert {handle.id for handle in handles} == {delivery.id}
+    assert paid.wait("A").call() == NINE
+
+
+def test_a_webhook_drops_undeclared_fields_at_any_depth(local: LocalFlow) -> None:
+    local.deliver("events.paid", {"invoice": "A", "amount": "9", "bank": {"name": "B", "bic": 1}})
+    assert paid.wait("A").call().bank.name == "B"
+
+
+@pytest.mark.parametrize(
+    ("value", "problem"),
+    [
+        ({"invoice": "A", "amount": "nine"}, "amount"),
+        ({"invoice": "A", "amount": "9", "tip": 1}, "tip"),
+        ({"invoice": "", "amount": "9"}, "needs a text or number at invoice"),
+        (b"A", "one JSON value"),
+    ],
+)
+def test_a_wrong_event_is_refused(local: LocalFlow, value: Any, problem: str) -> None:
+    with pytest.raises(InvalidArguments, match=problem):
+        local.send("events.paid", value)
+    with pytest.raises(TypeError, match=r"paid\.send\(\)"):
+        paid.send(value)
+    assert held(local) == {}
+
+
+def test_a_timeout_may_be_a_time_or_zero(local: LocalFlow) -> None:
+    start = local._clock.now()
+    assert paid.wait("A", timeout=start + timedelta(days=2)).call() is None
+    assert round((local._clock.now() - start) / timedelta(hours=1)) == 48
+    assert paid.wait("A", timeout=0).call() is None
+    paid.send(NINE)
+    assert paid.wait("A", timeout=start).call() == NINE
+
+
+def test_a_large_event_is_delivered(local: LocalFlow) -> None:
+    name = "A" * 2_000_000
+    paid.send(Payment(name, Decimal(1)))
+    assert paid.wait(name, timeout="1d").call().invoice == name
+
+
+def test_a_wait_is_no_approval(flow: LocalFlow) -> None:
+    dunning, event = dun.send("B"), paid.send(NINE)
+    assert [handle.run_summary().status for handle in (dunning, event)] == ["event", "kept"]
+    control = flow._control.for_user("python")
+    assert approvals.pending(control) == []
+    (wait,) = [call for call in dunning.trace() if call.socket == "events.wait_for_paid"]
+    for call_id in (dunning.id, wait.id, event.id):
+        with pytest.raises(Refused, match="waits for no decision"):
+            approvals.decide(control, call_id, Verdict.APPROVED)
+    with pytest.raises(NotFound):
+        review.approve("a" * 32)
+    assert "waits for an event" in waits.explain(control, [wait])[wait.id]
+    assert "under the name B; timeout in " in waits.explain(control, [wait])[wait.id]
