@@ -1,4 +1,4 @@
-"""Steps that wait for events, in both databases."""
+"""Steps that wait for events. Tests with `flow` run on both databases; Postgres has its own clock."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from flowctl.errors import InvalidArguments, NotFound, Refused
 from flowctl.model.calls.approvals import Verdict
 from flowctl.services.calls import approvals
 from flowctl.services.waits import waits
-from tests.event_app import Extension, Payment, app, book, dun, extended, paid, review, trial
+from tests.event_app import Bank, Extension, Payment, app, book, dun, extended, paid, review, trial
 from tests.scoped_app import flow, retry
 
 __all__ = ["flow"]
@@ -51,23 +51,23 @@ def test_a_payment_ends_the_dunning_once(local: LocalFlow, after: str) -> None:
 
 def test_an_early_event_is_kept_for_one_of_two_runs(flow: LocalFlow) -> None:
     event = paid.send(NINE)
-    flow.advance("1d")
     assert held(flow) == {"events.paid@kept": 1}
-    first, second, other = dun.send("A"), dun.send("A"), dun.send("B")
+    other, first, second = dun.send("B"), dun.send("A"), dun.send("A")
     assert held(flow) == {"events.wait_for_paid@event": 2}
-    assert [run.result() for run in (first, second, other)] == ["paid 9", "suspended", "suspended"]
-    assert event.result() == first.id
+    assert [run.done for run in (other, first, second)] == [False, True, False]
+    assert (first.result(), event.result()) == ("paid 9", first.id)
+    assert paid.wait("A", timeout=0).call() is None
 
 
-def test_a_late_event_fails_as_undelivered_and_can_be_retried(flow: LocalFlow) -> None:
+def test_a_late_event_fails_as_undelivered_and_can_be_retried(local: LocalFlow) -> None:
     assert dun.call("A") == "suspended"
     event = paid.send(NINE)
     with pytest.raises(CallFailed, match="undelivered: no step waited for this event within 2d"):
         event.result()
     again = dun.send("A")
     assert paid.send(NINE).id == event.id
-    assert held(flow) == {"events.wait_for_paid@event": 1}
-    retry(flow)
+    assert held(local) == {"events.wait_for_paid@event": 1}
+    retry(local)
     assert (again.result(), event.result()) == ("paid 9", again.id)
 
 
@@ -116,7 +116,7 @@ def test_a_cancelled_event_reaches_no_wait(local: LocalFlow) -> None:
 def test_a_task_sends_an_event_only_if_it_succeeds(local: LocalFlow) -> None:
     dunning = dun.send("A")
     book.send(NINE, fails=True)
-    assert (failure_types(local), dunning.done()) == (["ValueError"], False)
+    assert (failure_types(local), dunning.done) == (["ValueError"], False)
     sent = book.call(NINE, fails=False)
     assert (dunning.result(), paid.handle(sent).result()) == ("paid 9", dunning.id)
     assert paid.send(NINE).id == sent
@@ -163,9 +163,11 @@ def test_a_timeout_may_be_a_time_or_zero(local: LocalFlow) -> None:
 
 
 def test_a_large_event_is_delivered(local: LocalFlow) -> None:
-    name = "A" * 2_000_000
-    paid.send(Payment(name, Decimal(1)))
-    assert paid.wait(name, timeout="1d").call().invoice == name
+    payment = Payment("A", Decimal(1), Bank("B" * 2_000_000))
+    assert paid.send(payment).id == paid.send(payment).id
+    assert paid.wait("A", timeout="1d").call() == payment
+    with pytest.raises(ValueError, match="at most 1,000 characters"):
+        paid.wait("A" * 1001)
 
 
 def test_a_wait_is_no_approval(flow: LocalFlow) -> None:

@@ -11,7 +11,7 @@ from msgspec import structs
 
 from flowctl.base.config.settings import load
 from flowctl.errors import Conflict, NotFound
-from flowctl.model.calls.approvals import Decision, Verdict
+from flowctl.model.calls.approvals import ApprovalRequest, Decision, Verdict
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.calls.messages import PURGED, REMOVED, Failure
 from flowctl.model.calls.runs import RunStatus
@@ -189,5 +189,46 @@ def test_the_server_checks_the_right_and_enters_the_person(shared_postgres) -> N
             assert approvals.undecided(SOCKET, ("order=1",), "c2", 10) == []
             approvals.decide(structs.replace(decision("c2"), who="admin", person="admin"))
         assert team.owner.traffic.approvals.decisions(["c2"])["c2"].by == "admin (via manager)"
+    finally:
+        team.close()
+
+
+def of_event(call_id: str, reason: HoldReason) -> ApprovalRequest:
+    """Return the arrival of an event or a wait with the name 7."""
+    made = request(call_id)
+    socket = "shop.events." + ("paid" if reason is HoldReason.KEPT else "wait_for_paid")
+    held = structs.replace(made.held, socket=socket, queue=socket, reason=reason, partition="7")
+    return structs.replace(made, held=held)
+
+
+def test_only_workers_match_events_and_they_approve_nothing(shared_postgres) -> None:
+    team = Team(shared_postgres)
+    try:
+        stores.apply(team.owner, stores.shop())
+        team.add("worker", Role.AGENT)
+        team.add("leader", Role.SCHEDULER)
+        team.add("sender", granted=(Right.SEND,), networks=("shop",))
+        team.add("manager", Role.APPROVER)
+        with team.store("worker") as store:
+            store.traffic.approvals.arrive([request("approval"), of_event("wait", HoldReason.EVENT)])
+        insert = "INSERT INTO decision VALUES ('%s', '%s', '', 'approval', 0, 0)"
+        forged = [insert % ("wait", "received"), insert % ("wait", "approved")]
+        approve, receive = insert % ("approval", "approved"), insert % ("approval", "received")
+        for name, refused in (
+            ("sender", [*forged, approve, receive]),
+            ("manager", [*forged, receive]),
+            ("worker", [approve]),
+        ):
+            assert list(team.refusals(name, refused)) == refused
+        with team.store("worker") as store:
+            store.traffic.approvals.arrive([of_event("event", HoldReason.KEPT)])
+        with team.store("leader") as store:
+            approvals = store.traffic.approvals
+            approvals.expire(["wait", "event"])
+            assert approvals.decisions(["wait"])["wait"].comment == "event"
+            assert approvals.unreleased() == ["wait"]
+            team.owner.traffic.waits.take_out(["wait"], None)  # as a purge does
+            approvals.settle_events(["shop.events.paid"])
+            assert approvals.decisions(["wait", "event"]) == {}
     finally:
         team.close()

@@ -33,6 +33,7 @@ NOT_DRAWN = {
         processors.open_sockets processors.sockets.csv processors.sockets.url
         processors.sockets.celery_queue""",
     "only replaces the input in records and failures": "processors.sockets.hide_input",
+    "is drawn by the kind `events`": "processors.sockets.named_by",
     "only wraps the result": "processors.sockets.with_approver",
     "starts a run from outside, as the drawn sends do": "processors.sockets.webhook processors.sockets.at",
     "acts only after an outage of the scheduler": "processors.sockets.catchup",

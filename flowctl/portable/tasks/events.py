@@ -25,6 +25,7 @@ T = TypeVar("T")
 PROCESSOR = "events"
 WAIT_PREFIX = "wait_for_"
 """As in `flowctl.model.calls.awaited_events`, which executors cannot import."""
+_LONGEST_NAME = 1000
 
 
 class _Waits(NamedTuple):
@@ -70,6 +71,8 @@ class Event(Generic[T]):
         written = name if isinstance(name, (str, int)) else ANY.dump(name)
         if isinstance(written, bool) or not isinstance(written, (str, int)) or written == "":
             raise TypeError(f"{self.name}.wait(): expected a text or whole number, got {name!r}")
+        if len(str(written)) > _LONGEST_NAME:
+            raise ValueError(f"{self.name}.wait(): a name has at most {_LONGEST_NAME:,} characters")
         wait: dict[str, object] = {"name": ANY.dump(written)}
         result = self.converter
         if timeout is not None:
