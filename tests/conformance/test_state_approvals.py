@@ -210,7 +210,9 @@ def test_only_workers_match_events_and_they_approve_nothing(shared_postgres) -> 
         team.add("sender", granted=(Right.SEND,), networks=("shop",))
         team.add("manager", Role.APPROVER)
         with team.store("worker") as store:
-            store.traffic.approvals.arrive([request("approval"), of_event("wait", HoldReason.EVENT)])
+            store.traffic.approvals.arrive(
+                [request("approval"), of_event("wait", HoldReason.EVENT)]
+            )
         insert = "INSERT INTO decision VALUES ('%s', '%s', '', 'approval', 0, 0)"
         forged = [insert % ("wait", "received"), insert % ("wait", "approved")]
         approve, receive = insert % ("approval", "approved"), insert % ("approval", "received")
