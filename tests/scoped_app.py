@@ -145,9 +145,8 @@ app.plug(branch, joined, argument="composed")
 app.plug(fork, joined, argument="plain")
 
 
-@pytest.fixture
-def flow(store: Store, state_url: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[LocalFlow]:
-    """A local flow of the app, once on each kind of database."""
+def local_flow_on(state_url: str, monkeypatch: pytest.MonkeyPatch) -> LocalFlow:
+    """Return a local flow that uses this database, and has dead letters."""
     private_home = private_instances.private_home
 
     @contextmanager
@@ -158,9 +157,15 @@ def flow(store: Store, state_url: str, monkeypatch: pytest.MonkeyPatch) -> Itera
     monkeypatch.setattr(private_instances, "private_home", home_with_store)
     monkeypatch.setattr(private_instances, "create_state", lambda settings: settings.paths.make())
     monkeypatch.setattr(local_control, "MemoryBroker", AdministeredBroker)
+    return LocalFlow()
+
+
+@pytest.fixture
+def flow(store: Store, state_url: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[LocalFlow]:
+    """A local flow of the app, once on each kind of database."""
     for collection in (PLANS, BROKEN, RAN):
         collection.clear()
-    with LocalFlow() as opened:
+    with local_flow_on(state_url, monkeypatch) as opened:
         opened.load(app)
         yield opened
         opened.failures()

@@ -1,0 +1,158 @@
+"""With `restart_failed`, a key starts again after a failure or a cancellation, and only then."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+from threading import Barrier
+from typing import Any
+
+import pytest
+
+from flowctl import Handle, LocalFlow
+from flowctl.errors import InvalidInput
+from flowctl.model.ids import CallId
+from flowctl.state.store import open_store
+from tests.advice import run_command
+from tests.billing_app import (
+    BROKEN,
+    DONE,
+    PLANS,
+    bill,
+    charge,
+    end_delays,
+    exclusive,
+    flow,
+    provision,
+    repair,
+    run_plan,
+)
+
+__all__ = ["flow"]
+on_sqlite = pytest.mark.parametrize("state_url", ["sqlite"], indirect=True)
+
+
+def start(task: Any, tenant: str = "a", **options: Any) -> Handle[Any]:
+    return task.options(key="k", restart_failed=True, **options).send(tenant)
+
+
+def test_an_undone_saga_starts_again_until_it_succeeds(flow: LocalFlow) -> None:
+    BROKEN.add("a")
+    first = start(provision)
+    assert provision.options(key="k").send("a") == first
+    second = start(provision)
+    BROKEN.clear()
+    third = start(provision)
+    assert [handle.status for handle in (first, second, third)] == ["failed", "failed", "finished"]
+    assert start(provision) == provision.options(key="k").send("a") == third
+    assert provision.handle(key="k").result() == "a"
+    assert DONE == ["create", "undo", "create", "undo", "create", "a"]
+
+
+@on_sqlite
+@pytest.mark.parametrize("task", [charge, bill, exclusive])
+def test_the_former_failure_cannot_be_retried_beside_the_new_call(
+    flow: LocalFlow, task: Any
+) -> None:
+    BROKEN.add("a")
+    first = start(task)
+    BROKEN.clear()
+    assert start(task).result("2h") == "a"
+    repair(flow)
+    assert (DONE, first.status) == (["a"], "failed")
+
+
+@on_sqlite
+def test_an_open_run_keeps_its_key_and_a_cancelled_one_does_not(flow: LocalFlow) -> None:
+    first = start(bill)
+    assert start(bill) == first
+    first.cancel(run=True)
+    assert start(bill).result() == "a"
+    assert DONE == ["a"]
+
+
+@on_sqlite
+def test_a_composition_starts_again(flow: LocalFlow) -> None:
+    BROKEN.add("b")
+    composition = charge.map(["a", "b"])
+    first = composition.send(key="k", restart_failed=True)
+    BROKEN.clear()
+    assert composition.send(key="k") == first
+    assert composition.call(key="k", restart_failed=True) == ["a", "b"]
+    repair(flow)
+    assert sorted(DONE) == ["a", "a", "b"]
+
+
+@on_sqlite
+def test_an_omitted_item_is_no_reason_to_start_again(flow: LocalFlow) -> None:
+    BROKEN.add("b")
+    composition = charge.map(["a", "b"], on_failure="omit")
+    assert composition.send(key="k") == composition.send(key="k", restart_failed=True)
+
+
+@on_sqlite
+def test_a_failed_undo_is_repaired_first(flow: LocalFlow) -> None:
+    BROKEN.update({"a", "undo"})
+    first = start(provision)
+    with pytest.warns(UserWarning, match="cleans up its run"):
+        assert start(provision) == first
+    repair(flow)
+    assert start(provision).result() == "a"
+    assert DONE == ["create", "undo", "create", "a"]
+
+
+@pytest.mark.parametrize("separate", [False, True])
+@pytest.mark.parametrize("task", [charge, bill])
+def test_a_task_starts_a_key_again(flow: LocalFlow, task: Any, separate: bool) -> None:
+    PLANS["send"] = lambda: start(task, separate=separate).id
+    BROKEN.add("a")
+    run_plan.send("send")
+    BROKEN.clear()
+    run_plan.send("send")
+    run_plan.send("send")
+    end_delays(flow)
+    assert DONE == ["a"]
+    repair(flow)
+    assert DONE == ["a"]
+
+
+def test_senders_at_once_get_one_new_call(flow: LocalFlow, state_url: str) -> None:
+    BROKEN.add("a")
+    first = CallId(start(provision).id)
+    senders = 4
+    barrier = Barrier(senders)
+
+    def restart(_: int) -> str:
+        store = open_store(state_url)
+        try:
+            barrier.wait()
+            return store.traffic.restarts.restart("tenants", {first: first}, 0.0).ids[first]
+        finally:
+            store.close()
+
+    with ThreadPoolExecutor(senders) as pool:
+        (second,) = set(pool.map(restart, range(senders)))
+    assert start(provision).id == second != first
+    third = start(provision).id
+    # A sender that has read the key long ago must not lead it back.
+    late = flow._control.store.traffic.restarts.restart("tenants", {first: first}, 0.0)
+    assert late.ids[first] == third != second
+
+
+@on_sqlite
+def test_the_shell_starts_a_key_again(flow: LocalFlow) -> None:
+    BROKEN.add("a")
+    start(charge)
+    BROKEN.clear()
+    words = ["send", "charge", '"a"', "--restart-failed"]
+    assert run_command(flow._control, words)[0] == 2
+    assert run_command(flow._control, [*words, "--key", "k"])[0] == 0
+    flow.advance("1s")
+    assert DONE == ["a"]
+
+
+@on_sqlite
+def test_the_option_needs_a_key(flow: LocalFlow) -> None:
+    with pytest.raises(TypeError, match="needs a `key`"):
+        charge.options(restart_failed=True).send("a")
+    with pytest.raises(InvalidInput, match="only with a key"):
+        charge.s("a").send(restart_failed=True)
