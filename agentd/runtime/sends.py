@@ -114,8 +114,16 @@ def _warn_of_other_arguments(call: dict[str, Any], socket: str, key: str, body: 
     if first != body:
         from flowctl.portable.formats.fingerprints import fingerprint  # its imports take time
 
-        if fingerprint(first).differs(fingerprint(body)):
+        earlier = fingerprint(first)
+        later = fingerprint(body)
+        if earlier.differs(later):
             log.warning("a key of %s is used again with other arguments, which are dropped", socket)
+        elif earlier.stored != later.stored:
+            log.warning(
+                "a key of %s is used again with a large value of the same size, "
+                "which is dropped without a comparison",
+                socket,
+            )
 
 
 def _further_fields(request: sending.Request, nonce: str = "") -> tuple[Any, ...]:

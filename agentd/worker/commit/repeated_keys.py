@@ -16,7 +16,13 @@ from collections.abc import Iterable, Sequence
 from msgspec.structs import replace
 
 from agentd.worker.call.active_call import ActiveCall
-from flowctl.model.calls.keyed_inputs import Fingerprints, fingerprints_of, reuse_event
+from flowctl.model.calls.keyed_inputs import (
+    Fingerprints,
+    fingerprints_of,
+    is_uncompared,
+    reuse_event,
+    uncompared_values,
+)
 from flowctl.model.calls.messages import Message
 from flowctl.services.control import Control
 
@@ -33,6 +39,8 @@ def check_keys(control: Control, run: Sequence[ActiveCall], dropped: Sequence[Ac
         first = keys.note_inputs(dropped[0].route.socket.network, inputs)
         changed = {id_ for id_ in first if first[id_].differs(inputs[id_])}
         report_other_arguments(control, [call for call in dropped if call.message.id in changed])
+        if uncompared := [id_ for id_ in first if is_uncompared(first[id_], inputs[id_])]:
+            log.warning("%s", uncompared_values(uncompared))
     if dropped:
         messages = (call.message for call in dropped)
         report_cancelled_keys(control, dropped[0].route.socket.network, messages)

@@ -25,7 +25,11 @@ from flowctl.base.clock import Clock
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.replies import is_reply
 from flowctl.model.addresses import QueueName, SocketName, priority_queue
-from flowctl.model.calls.keyed_inputs import has_other_arguments
+from flowctl.model.calls.keyed_inputs import (
+    has_other_arguments,
+    has_uncompared_values,
+    uncompared_values,
+)
 from flowctl.model.calls.messages import Failure, Message, Outgoing, rank_of
 from flowctl.model.calls.tickets import is_gathered_value
 from flowctl.model.calls.values import Value
@@ -75,6 +79,8 @@ class TriagedBatch(Struct):
             return
         if has_other_arguments(held.message, delivery.message):
             self.reused_keys.append(held)
+        elif has_uncompared_values(held.message, delivery.message):
+            log.warning("%s", uncompared_values([held.message.id]))
         if held.merge(delivery):
             self.duplicates.append(delivery.tag)
 

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from functools import partial
+from itertools import chain
 from typing import Annotated
 
 import typer
@@ -16,6 +17,7 @@ from flowctl.cli.frame.output import (
     is_for_programs,
     is_given,
     is_whole,
+    print_message,
     show_object,
     show_sheet,
     show_table,
@@ -72,6 +74,12 @@ Waits = Annotated[
 ]
 Before = Annotated[str, typer.Option("--before", help="calls, runs: only older ones, such as 1h.")]
 Run = Annotated[str, typer.Option("-t", "--run", help="calls: only those of this run.")]
+InputText = Annotated[
+    str,
+    typer.Option(
+        "--input", metavar="TEXT", help="calls: only recent ones whose input contains this text."
+    ),
+]
 Processor = Annotated[str, typer.Option("--processor", help="Only objects of this processor.")]
 All = Annotated[
     bool, typer.Option("--all", help="queues: include the trash and empty dead-letter queues.")
@@ -90,6 +98,7 @@ _KINDS_OF_OPTION = {
     "status": _RECORDS,
     "waits": ("run",),
     "run": _CALLS,
+    "input_text": _CALLS,
     "socket": _RECORDS,
     "since": _RECORDS,
     "before": _RECORDS,
@@ -143,6 +152,7 @@ def ls(
     before: Before = "",
     tag: Tagged = None,
     ran_by: RanBy = "",
+    input_text: InputText = "",
     everything: All = False,
     follow: Watch = False,
 ) -> None:
@@ -162,6 +172,7 @@ def ls(
             since=moment(since, control.clock.now()),
             until=moment(before, control.clock.now()),
             ascending=ascending,
+            input_text=input_text,
         )
         selection = Selection(
             processor=processor,
@@ -208,7 +219,7 @@ def _check_options(ctx: typer.Context, kind: str) -> None:
 
 
 def _option(parameter: str) -> str:
-    other_names = {"everything": "all", "socket": "task"}
+    other_names = {"everything": "all", "socket": "task", "input_text": "input"}
     return f"--{other_names.get(parameter, parameter).replace('_', '-')}"
 
 
@@ -243,6 +254,8 @@ def list_kind(
     if not table.rows:
         _refuse_unknown(control, kind, selection)
     show_table(table, session.flags)
+    if selection.calls.input_text and is_for_programs(session.flags):
+        print_message(session.flags, table.footer)
 
 
 def _refuse_unknown(control: Control, kind: str, selection: Selection) -> None:
@@ -265,6 +278,10 @@ def _list_all_pages(session: Session, control: Control, kind: str, selection: Se
         selection = _with_sort(selection, flags.sort or layout.sort)
         sort = ""
     tables = kinds.whole(control, kind, selection)
+    if selection.calls.input_text:
+        first = next(tables)
+        print_message(flags, first.footer)  # how far the search has read
+        tables = chain([first], tables)
     if not flags.columns:
         tables = (
             pick_columns(table, layout.columns)

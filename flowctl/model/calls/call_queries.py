@@ -35,6 +35,10 @@ class CallFilter(Struct, frozen=True, kw_only=True):
     until: datetime | None = None
     text: str = ""
     """Part of the ID or of the failure message."""
+    input_text: str = ""
+    """Part of the input; `services/records/input_search.py` replaces it with `ids`."""
+    ids: tuple[str, ...] | None = None
+    """The only calls that may match; None for any."""
     all_records: bool = False
     """Whether to include the relays of compositions, and among failed calls those that are caught
     or fail with a step.

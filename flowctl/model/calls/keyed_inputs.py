@@ -20,7 +20,7 @@ from flowctl.model.calls.messages import Message
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.portable.formats.fingerprints import Fingerprint, fingerprint
-from flowctl.portable.formats.references import LARGE
+from flowctl.portable.formats.references import LARGE, MARK
 
 Fingerprints = dict[CallId, Fingerprint]
 
@@ -55,6 +55,27 @@ def has_other_arguments(first: Message, repeat: Message) -> bool:
         return False
     one, other = (fingerprints_of([message]).get(message.id) for message in (first, repeat))
     return one is not None and other is not None and one.differs(other)
+
+
+def is_uncompared(first: Fingerprint, later: Fingerprint) -> bool:
+    """Return whether two inputs are equal except for large values, whose contents are not read."""
+    return first.stored != later.stored and not first.differs(later)
+
+
+def has_uncompared_values(first: Message, repeat: Message) -> bool:
+    """Return the same as `is_uncompared` for two messages of one call with a key."""
+    if not repeat.keyed or MARK not in repeat.body or first.body == repeat.body:
+        return False
+    one, other = (fingerprints_of([message]).get(message.id) for message in (first, repeat))
+    return one is not None and other is not None and is_uncompared(one, other)
+
+
+def uncompared_values(ids: Iterable[str]) -> str:
+    """Return the report that keys were sent again with large values that may differ."""
+    return (
+        f"the key of call {first_of(sorted(ids))} was used again with a large value of the same "
+        "size, which is dropped without a comparison; if it may differ, put a checksum into the key"
+    )
 
 
 def fingerprint_of_canvas(program: Node, value: Value) -> Fingerprint:

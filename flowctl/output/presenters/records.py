@@ -34,15 +34,25 @@ def _list_calls(control: Control, selection: Selection) -> Table:
     call_filter = _limit_filter(
         selection.calls, scope(control, selection.network), selection.rows, first
     )
+    call_filter, searched = _with_input_matches(control, call_filter)
     page, total = calls.page(control, call_filter)
+    footer = page_footer(selection.page, selection.rows, total)
     results = call_pages.small_results(control, page) if selection.results else None
     return traffic_views.calls(
         page,
         control.clock.now(),
         results=results,
-        footer=page_footer(selection.page, selection.rows, total),
+        footer="\n".join(filter(None, [footer, searched])),
         total=total,
     )
+
+
+def _with_input_matches(control: Control, call_filter: CallFilter) -> tuple[CallFilter, str]:
+    if not call_filter.input_text:
+        return call_filter, ""
+    from flowctl.services.records import input_search  # other listings do not need it
+
+    return input_search.resolve(control, call_filter)
 
 
 def _limit_filter(call_filter: CallFilter, network: str, limit: int, offset: int) -> CallFilter:
@@ -138,12 +148,14 @@ def _all_calls(control: Control, selection: Selection) -> Iterator[Table]:
         call_filter, network=call_filter.network or scope(control, selection.network)
     )
     calls.refuse_slow(call_filter)
-    return tables(
+    call_filter, searched = _with_input_matches(control, call_filter)
+    pages = tables(
         call_pages.pages(control, call_filter),
         lambda page: traffic_views.calls(
             page, control.clock.now(), results=call_pages.small_results(control, page)
         ),
     )
+    return (replace(table, footer=searched) for table in pages)
 
 
 def _all_events(control: Control, selection: Selection) -> Iterator[Table]:

@@ -17,7 +17,7 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls import previous_release
 from flowctl.state.db.caught_calls import has_caught_failure
 from flowctl.state.db.database import Database
-from flowctl.state.db.rows import within
+from flowctl.state.db.rows import among, within
 from flowctl.state.db.traffic_tables import (
     FAILS_WITH_STEP,
     HAS_EXPECTED_FAILURE,
@@ -54,6 +54,8 @@ def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
     where += _period(call_filter)
     if call_filter.text:
         where.append(_mentions(call_filter.text))
+    if call_filter.ids is not None:
+        where.append(among(database, CallRow.id, call_filter.ids))
     if call_filter.tags:
         return calls_tagged(database, call_filter.tags, where)
     return where or [SQL("1 = 1")]
@@ -63,6 +65,7 @@ def _names_and_statuses(call_filter: CallFilter, network: str) -> list[Any]:
     """Return the conditions for the present names and the statuses, in the form of their index."""
     statuses = call_filter.status
     is_narrow = any((call_filter.call_id, call_filter.run_id, call_filter.parent, call_filter.tags))
+    is_narrow = is_narrow or call_filter.ids is not None
     if statuses == (CallStatus.FAILED,):
         return _failures(call_filter, network, is_narrow=is_narrow)
     socket = call_filter.socket

@@ -11,7 +11,8 @@ import sys
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime
-from functools import partial
+from functools import partial, reduce
+from operator import or_
 from typing import Any
 
 from msgspec import structs
@@ -29,6 +30,7 @@ from flowctl.model.cluster.retention import NO_LETTERS, DeadLetterSockets
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
+from flowctl.portable.formats.references import MARK
 from flowctl.state.calls import previous_release
 from flowctl.state.calls.call_conditions import HAS_OWN_FAILURE, conditions_of
 from flowctl.state.calls.call_deletion import CallDeletion
@@ -136,6 +138,31 @@ class Calls(Repository):
         column, _ = _sort_column(filter)
         value = rows[-1][-2] if column is CallRow.at else getattr(calls[-1], column.name)
         return calls, (value, rows[-1][-1])
+
+    @reading
+    def search_inputs(
+        self, call_filter: CallFilter, texts: Sequence[str], cursor: PageCursor | None
+    ) -> tuple[list[tuple[str, bool | None]], PageCursor | None]:
+        """Return a page like `page_after`, with whether each input contains one of the texts.
+
+        That is None if it is unknown, because the record has no input, or only a part as text.
+        """
+        where = [*conditions_of(self.database, call_filter), CallRow.socket.contains(".")]
+        if cursor:
+            where += _after_cursor(call_filter, cursor)
+        position = fn.STRPOS if self.database.driver.has_procedures else fn.INSTR
+        has_text = reduce(or_, [position(CallRow.input, text) > 0 for text in texts])
+        is_unreadable = (CallRow.input_type == "") | CallRow.input_type.startswith("base64;")
+        has_reference = position(CallRow.input, MARK.decode()) > 0
+        found = Case(None, [(is_unreadable, None), (has_text, 1), (has_reference, None)], 0)
+        query = CallRow.select(CallRow.id, found, SQL("at").alias("micros"), CallRow.seq)
+        query = query.where(*where).order_by(*_order(call_filter)).limit(call_filter.limit)
+        rows = self.database.rows(query)
+        page = [(id_, None if flag is None else bool(flag)) for id_, flag, _, _ in rows]
+        if len(rows) < call_filter.limit:
+            return page, None
+        *_, at, seq = rows[-1]
+        return page, (moment(at), seq)
 
     @reading
     def runs_after(

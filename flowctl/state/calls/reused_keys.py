@@ -191,12 +191,6 @@ def note_inputs(
     return recorded
 
 
-def other_inputs(database: Database, network: str, inputs: Fingerprints) -> list[CallId]:
-    """Return those of these calls whose recorded inputs differ; in the present transaction."""
-    recorded = note_inputs(database, network, inputs)
-    return [id_ for id_ in recorded if recorded[id_].differs(inputs[id_])]
-
-
 def replace_inputs(
     database: Database, network: str, inputs: Fingerprints, delay: float = 0.0
 ) -> None:

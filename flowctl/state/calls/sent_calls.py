@@ -114,7 +114,9 @@ def _drop(database: Database, sender: Finished, repeats: set[CallId]) -> None:
     """Remove the sent calls whose keys are on record."""
     network = sender.call.network
     now = database.clock.now()
-    with_other_input = reused_keys.other_inputs(database, network, _keyed_inputs(sender, repeats))
+    inputs = _keyed_inputs(sender, repeats)
+    first = reused_keys.note_inputs(database, network, inputs)
+    with_other_input = [id_ for id_ in first if first[id_].differs(inputs[id_])]
     dropped_outputs = sum(bool(call.parent) for call in sender.sent if call.id in repeats)
     # The others have no key, such as the one notice that several failures send to a gather.
     sends = {call.id for call in sender.sent if call.id in repeats and not call.plug}
@@ -133,6 +135,8 @@ def _drop(database: Database, sender: Finished, repeats: set[CallId]) -> None:
         sender.events += tuple(
             keyed_inputs.reuse_event(id_, network, now) for id_ in with_other_input
         )
+    if uncompared := [id_ for id_ in first if keyed_inputs.is_uncompared(first[id_], inputs[id_])]:
+        warning += f"warning: {keyed_inputs.uncompared_values(uncompared)}\n"
     if warning:
         changed["output"] = hide_links(sender.call.output) + warning
     sender.call = structs.replace(sender.call, **changed)

@@ -53,6 +53,9 @@ from flowctl.tui.widgets.prompt import Question
 
 DEPTHS = (300, 1_000, 3_000, 10_000)
 """The number of calls that are read; it grows when the user scrolls down or filters."""
+_INPUT_TERM = re.compile(r'(?<!\S)input=("[^"]*"|\S*)')
+_SEARCH_PERIOD = 30.0
+"""Seconds between two searches of the inputs, each of which may read many calls."""
 _PER_SECOND = 1_000
 """The maximum number of rows read per second; older calls change rarely."""
 _FIRST = ("id", "socket", "status", "started_at", "duration", "version", "failure")
@@ -294,6 +297,8 @@ class CallsView(ListView, Repeating):
             selected = replace(selected, run_id=run[1])
         if version := re.search(r"(?<!\S)version=@?([0-9]{1,9})(?!\S)", text):
             selected = replace(selected, version=int(version[1]))
+        if searched := _INPUT_TERM.search(text):
+            selected = replace(selected, input_text=searched[1].strip('"'))
         return selected
 
     def reader(self) -> Read:
@@ -301,6 +306,7 @@ class CallsView(ListView, Repeating):
         self._last_filter = base = self.call_filter()
         selection = Selection(network=self.selection().network, rows=self._depth)
         selectors = self.selectors()
+        self.period = _SEARCH_PERIOD if base.input_text else max(1.0, self._depth / _PER_SECOND)
 
         def read(control: Control) -> Board:
             selected = replace(selection, calls=selectors.applied(control, base))
@@ -316,7 +322,9 @@ class CallsView(ListView, Repeating):
 
     def column_terms(self, text: str) -> str:
         """Let `processor=` and `run=` match parts of columns."""
-        expanded = re.sub(r"(?<![^\s!])processor(!?=[\w-]+)", r"socket\1.*", text)
+        expanded = re.sub(
+            r"(?<![^\s!])processor(!?=[\w-]+)", r"socket\1.*", _INPUT_TERM.sub("", text)
+        )
         expanded = re.sub(r"(?<![^\s!])(version!?=)@", r"\1", expanded)
         return re.sub(r"(?<![^\s!])run(!?=\w+)", r"run_id\1*", expanded)
 
@@ -340,6 +348,9 @@ class CallsView(ListView, Repeating):
         """Show the number of recorded calls if only the newest are listed."""
         spans = super().heading()
         board_ = self.grid.board
+        if self._last_filter and self._last_filter.input_text:
+            searched = board_.footer.rpartition("\n")[2].partition(";")[0]
+            return [*spans, Span(f"  {searched}", Tone.DIM)]
         if board_.total > len(board_.rows):
             many = (
                 f"more than {MOST_COUNTED:,}"
@@ -360,6 +371,7 @@ class CallsView(ListView, Repeating):
             ("--processor", call_filter.processor),
             ("--socket", call_filter.socket),
             ("--run", call_filter.run_id),
+            ("--input", call_filter.input_text),
             ("--status", ",".join(call_filter.status)),
         )
         words = (word for pair in pairs if pair[1] for word in pair)

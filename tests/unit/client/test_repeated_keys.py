@@ -41,6 +41,14 @@ def charge(amount: int) -> int:
 @app.task
 def order(amount: int) -> None:
     charge.options(key="order-17").send(amount)
+
+@app.task
+def store(text: str) -> None: ...
+
+@app.task
+def scan(letters: str) -> None:
+    for letter in letters:
+        store.options(key="scan").send(letter * 1_100_000)
 """
 
 
@@ -193,5 +201,7 @@ def test_the_sends_of_tasks_are_compared(tmp_path: Path, monkeypatch: pytest.Mon
         outputs = [tasks.order.send(amount).call.output for amount in (18, 18, 19)]
         assert ["other arguments" in output for output in outputs] == [False, False, True]
         assert local.results(tasks.charge) == [18]
+        outputs = [tasks.scan.send(letters).call.output for letters in ("a", "b")]
+        assert ["without a comparison" in output for output in outputs] == [False, True]
         with pytest.warns(UserWarning, match="other arguments"):
             tasks.charge.options(key="order-17").send(20)

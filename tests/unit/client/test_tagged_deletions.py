@@ -39,7 +39,9 @@ def places_with(flow: LocalFlow, text: str) -> set[str]:
     tables = {name: repr(rows) for name, rows in control.store.dump().items()}
     places = {name for name, rows in tables.items() if any(form in rows for form in forms)}
     is_sqlite = control.settings.state.startswith("sqlite")
-    files = [path for path in control.store.values.home.glob("**/*") if is_sqlite and path.is_file()]
+    files = [
+        path for path in control.store.values.home.glob("**/*") if is_sqlite and path.is_file()
+    ]
     places |= {"files" for path in files if text.encode() in path.read_bytes()}
     for queue in queues.every_queue(control):
         if any(text.encode() in message.body for message in queues.all_messages(control, queue)):
@@ -47,6 +49,7 @@ def places_with(flow: LocalFlow, text: str) -> set[str]:
     return places
 
 
+@pytest.mark.slow
 def test_nothing_of_the_ended_runs_remains(
     flow: LocalFlow, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -60,7 +63,7 @@ def test_nothing_of_the_ended_runs_remains(
     bill.send(GONE)
     provision.send(GONE)
     assert {"call", "run_tag", "canvas", "tenants.tasks.notify.dead"} <= places_with(flow, GONE)
-    assert places_with(flow, GONE) & {"files", "value_chunk"}
+    assert len(flow._control.store.values.list_values()) == 4
 
     assert len(app.delete_calls(TAG).open_runs) == 2
     app.cancel_runs(TAG)
@@ -71,6 +74,7 @@ def test_nothing_of_the_ended_runs_remains(
     assert places_with(flow, GONE) == {"event"}
     events = repr(flow._control.store.dump()["event"])
     assert GONE not in events.replace(f"ValueError: {GONE}", "")
+    assert len(flow._control.store.values.list_values()) == 2
     assert len(notify.handle(other.id).result()) == 2_000_000
     assert app.delete_calls(TAG) == DeletedCalls()
 
