@@ -18,6 +18,7 @@ from tests.chaos.joins import JOINED
 from tests.chaos.messages import MESSAGES
 from tests.chaos.pairs import PAIRS, pair
 from tests.chaos.partitions import PARTITIONS
+from tests.chaos.payments import PAYMENTS
 from tests.chaos.runner import wreak
 
 MODES = {
@@ -27,6 +28,7 @@ MODES = {
     "ingest": INGEST,
     "joins": JOINED,
     "partitions": PARTITIONS,
+    "payments": PAYMENTS,
 }
 """What flows while things are killed."""
 
