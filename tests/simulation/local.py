@@ -26,7 +26,8 @@ from flowctl.model.local_run import LocalRunRequest
 from flowctl.services.control import Control
 from flowctl.services.local import private_instances
 from flowctl.services.waits import waits
-from tests.simulation import course, functions, refusals
+from tests.simulation import awaited_events, course, functions, refusals
+from tests.simulation.awaited_events import EventFlow
 from tests.simulation.course import Outcome
 from tests.simulation.graph import FAR, HOME, Flow
 from tests.simulation.key_laws import SCHEDULE_PERIODS
@@ -95,6 +96,8 @@ def run_on(runtime: LocalRuntime | SteppedRuntime, flow: Flow) -> Outcome:
             false = list(refusals.violations(flow, reason))
             return Outcome(flow, refusal="" if false else reason, violations=false)
         runtime.reload()
+        if isinstance(flow, EventFlow):
+            return awaited_events.run(runtime, flow)
         return course.run(runtime, [flow])[0]
     except Exception as error:  # noqa: BLE001 - it is reported with its flow
         law = f"exception ({type(error).__name__})"
@@ -112,7 +115,8 @@ def private_home() -> Iterator[tuple[Settings, Layout]]:
 
 def try_to_apply(control: Control, flow: Flow, layout: Layout) -> tuple[list[str], str]:
     """Return the networks that run, and why `plan` has refused the flow, if it has."""
-    recipes = documents([flow], layout)
+    is_of_events = isinstance(flow, EventFlow)
+    recipes = {HOME: awaited_events.RECIPE} if is_of_events else documents([flow], layout)
     try:
         apply(control, recipes)
     except (RecipeError, Refused, InvalidInput) as error:

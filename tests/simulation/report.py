@@ -55,8 +55,8 @@ def failed(outcomes: Iterable[Outcome]) -> list[Outcome]:
 
 
 def smaller(outcome: Outcome) -> Iterator[Outcome]:
-    """Yield ever smaller failed flows. An endless flow has none: each attempt would take the whole time."""
-    if outcome.violations[0].law != _ENDLESS:
+    """Yield ever smaller failed flows. Endless flows have none, nor have those of events, which are small."""
+    if outcome.violations[0].law != _ENDLESS and outcome.flow.nodes:
         yield from shrink(
             outcome,
             lambda flow: _without_known_faults(simulate_within(flow, _MOST_SECONDS_IN_SHRINKING)),
@@ -73,6 +73,7 @@ def failure_text(outcome: Outcome) -> str:
         [
             *(f"{law}: {detail}" for law, detail in outcome.violations[:3]),
             describe(outcome.flow),
+            *map(str, getattr(outcome.flow, "event_acts", ())),
             *(f"at moment {moment}: {name}" for moment, name in outcome.flow.operations),
             *(f"after {lines} lines: {name}" for lines, name in outcome.flow.disturbances),
         ]

@@ -82,6 +82,8 @@ TESTED = (
     Seeds("guards", SERIES["guards"], range(15), range(15, 40), _most_are_accepted),
     Seeds("extensions", SERIES["extensions"], _EXTENDED, (), _most_are_accepted),
     Seeds("advice", SERIES["advice"], (), _ADVISED, _advice_was_followed),
+    Seeds("events", SERIES["events"], (), range(16), _operations_took_place),
+    Seeds("events-workers", SERIES["events-workers"], (), range(6), _processes_crashed),
     Seeds("combined", SERIES["combined"], (), range(8), _most_are_accepted),
     Seeds(
         "combined-disturbances",

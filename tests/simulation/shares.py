@@ -10,6 +10,7 @@ STEPPED = {
     "workers": 3,
     "single-starts": 3,
     "disturbed-workers": 2,
+    "events-workers": 1,
 }
 LOCAL = {
     "combined": 2,
@@ -20,6 +21,7 @@ LOCAL = {
     "flows": 1,
     "disturbances": 1,
     "guards": 1,
+    "events": 1,
 }
 """The weights within each half. Some flows of `guards`, `extensions` and `advice` run on stepped workers, and count for that half."""
 
