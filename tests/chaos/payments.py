@@ -151,7 +151,9 @@ def judge(control: Control, producer: Invoices, _journal: Path) -> Verdict:
         elif _is_booked(invoice, booked) and payment.result and run in payment.result.body.decode():
             verdict.ends[f"booked after wait {booked[0][-1]}"] += 1
         else:
-            verdict.wrong.append(f"invoice {invoice}: booked {booked}, but the payment is {payment}")
+            verdict.wrong.append(
+                f"invoice {invoice}: booked {booked}, but the payment is {payment}"
+            )
     recorded = control.store.traffic.calls.page(CallFilter(socket=PAID, limit=1_000_000))[0]
     extra = Counter(call.id for call in recorded) - Counter(payments.values())
     verdict.doubled += [f"payment {call_id} is a repeat" for call_id in extra]

@@ -138,7 +138,9 @@ class EventTrial(Trial):
     def _send_event(self, act: EventAct) -> str:
         event = payload({"name": act.name, "number": act.number})
         for _ in range(1 + act.is_repeated):
-            sent = calls.send(self._control, self._find(_PAID), [event], SendOptions(delay=act.delay))
+            sent = calls.send(
+                self._control, self._find(_PAID), [event], SendOptions(delay=act.delay)
+            )
         return sent[0]
 
     def _cancel_due(self) -> bool:

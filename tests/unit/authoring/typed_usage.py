@@ -3,7 +3,7 @@
 # pyright: strict, reportUnnecessaryTypeIgnoreComment=true
 from datetime import timedelta
 from decimal import Decimal
-from typing import Any, NoReturn, assert_type
+from typing import Any, NoReturn, TypedDict, assert_type
 
 from flowctl import App, Approved, Composition, Context, Failure, Flow, Handle, Route, parallel
 
@@ -177,3 +177,28 @@ async def use(flow: Flow) -> None:
     await crawl.acall(url=1)  # type: ignore[arg-type]
     app.task(retry="3")  # type: ignore[call-overload]
     App("shop", concurency=2)  # type: ignore[call-arg]
+
+
+class Payment(TypedDict):
+    order: int
+
+
+paid = app.event("paid", Payment, by="order", keep="7d", tags={"order": "order"})
+
+
+@app.task
+def ship(payment: Payment | None, order: int) -> str:
+    return f"{payment} {order}"
+
+
+@app.task
+def book(payment: Payment) -> int:
+    return payment["order"]
+
+
+async def wait_for_events() -> None:
+    assert_type(paid.wait(7, timeout="3d").then(ship, 7), Composition[str])
+    assert_type(paid.wait(7) | book, Composition[int])
+    assert_type(await paid.asend(Payment(order=7)), Handle[str])
+    paid.wait(7, timeout="3d").then(book)  # type: ignore[arg-type]
+    paid.send(7)  # type: ignore[arg-type]
