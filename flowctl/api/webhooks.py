@@ -91,7 +91,7 @@ class WebhookHandler:
         # A repeated delivery has the same key, and so the same IDs unless `errors rm` freed it.
         ids = keys.latest_ids(control, socket.network, delivery.options.key, delivery.ids)
         with suppress(calls.CancelledKey):  # a repeat of a delivery that was accepted
-            calls.send(control, socket, [delivery.payload], delivery.options, ids=ids)
+            ids = calls.send(control, socket, [delivery.payload], delivery.options, ids=ids)
         # Slack requires this status, and would show a body to its user.
         return Response(headers={"Flowctl-Call": ids[0]})
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import re
 import shutil
 
 import pytest
@@ -38,8 +39,9 @@ def test_events_from_the_shell_and_over_http(cluster: Cluster) -> None:
         assert [item["id"] for item in cluster.json("ls", "runs", "--waits", status)["items"]] == [
             run_id
         ]
+    assert "awaits an event" in cluster.flowctl("graph")
     assert "INV-1" in cluster.flowctl("ls", "waits")
-    assert "waits for an event" in cluster.flowctl("show", "run", run)
+    assert "waiting for an event" in cluster.flowctl("show", "run", run)
     assert "waits for an event" in cluster.flowctl("why", "events")
     wrong = cluster.invoke("send", "paid", '{"invoice": "INV-1", "amount": "much"}')
     assert (wrong.returncode, "nothing was sent" in wrong.stderr) == (2, True)
@@ -58,6 +60,9 @@ def test_events_from_the_shell_and_over_http(cluster: Cluster) -> None:
             == 403
         )
         assert api("POST", f"/v1/approvals/{run}/approve", token, json={}).status_code == 403
+        address = re.search(r"/\w+/[0-9a-f]{32}", cluster.flowctl("show", "socket", "paid"))[0]
+        repeat = api("POST", address, json={"invoice": "INV-2", "amount": "2", "attempt": 2})
+        assert repeat.headers["Flowctl-Call"] == early
     finally:
         api.stop()
     assert json.loads(cluster.flowctl("call", "dun", '"INV-2"')) == "paid 2"

@@ -186,7 +186,7 @@ def _call_socket(
         ids = target.ids(control, options, range(len(payloads)))
         _warn_if_incomplete(session, control, chosen, payloads)
         if is_async:
-            calls.send(control, chosen, payloads, options, ids=ids)
+            ids = calls.send(control, chosen, payloads, options, ids=ids)
             _show_ids(session, [(call_id, chosen) for call_id in ids])
             _explain_ids(session, payloads)
             return

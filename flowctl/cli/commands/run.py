@@ -140,7 +140,7 @@ def run(
     if results.count.failed and not given and words_for(parsed.spec.processors) == OF_APPS:
         hint = "without --input, every task gets null; to start one task, add --input TASK=JSON"
         print_message(session.flags, hint)
-    if results.count.failed or results.undecided:
+    if results.count.failed or results.undecided or results.unmatched:
         raise typer.Exit(exit_codes.FAILED)
 
 
@@ -282,7 +282,14 @@ def _report_end(session: Session, results: run_recipe.RunResults) -> None:
             f"unfinished: {plural(calls, 'call')} at {socket} without a decision; "
             "to decide, use `flowctl apply` or the fixture local_flow",
         )
-    if (joined := count.waiting - sum(results.undecided.values())) > 0:
+    for socket, calls in results.unmatched.items():
+        print_message(
+            session.flags,
+            f"unfinished: {plural(calls, 'call')} at {socket}, where no event has met a wait; "
+            "to send events, use `flowctl apply` or the fixture local_flow",
+        )
+    held = sum(results.undecided.values()) + sum(results.unmatched.values())
+    if (joined := count.waiting - held) > 0:
         print_message(session.flags, f"{plural(joined, 'value')} still waiting in joins")
     for call in results.failures[:10]:
         reason = printable(one_line(failure_text(call), 120))

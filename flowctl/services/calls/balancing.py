@@ -94,17 +94,21 @@ def send(
         PublishFailed: a queue refused some.
     """
     chosen = balance(control, targets, len(payloads))
-    ids = ids or call_ids("", "", range(len(payloads)))
+    ids = list(ids or call_ids("", "", range(len(payloads))))
     accepted: list[CallId] = []
     for target in targets:
         positions = [index for index, socket in enumerate(chosen) if socket is target]
         share = [payloads[index] for index in positions]
         share_ids = [ids[index] for index in positions]
         try:
-            accepted += calls.send(control, target, share, options, ids=share_ids)
+            sent = calls.send(control, target, share, options, ids=share_ids)
         except FlowError as error:
-            error.note_send(ids, accepted)
+            if not target.spec.named_by:  # the error has the IDs of events already
+                error.note_send(ids, accepted)
             raise
+        accepted += sent
+        for index, call_id in zip(positions, sent, strict=True):
+            ids[index] = call_id
     return list(zip(ids, chosen, strict=True))
 
 
@@ -125,9 +129,9 @@ def broadcast(
     sent: list[tuple[CallId, Socket]] = []
     for target, target_ids in zip(targets, ids, strict=True):
         try:
-            calls.send(control, target, payloads, options, ids=target_ids)
+            accepted = calls.send(control, target, payloads, options, ids=target_ids)
         except FlowError as error:
             error.note_send([id_ for group in ids for id_ in group], [id_ for id_, _ in sent])
             raise
-        sent += [(call_id, target) for call_id in target_ids]
+        sent += [(call_id, target) for call_id in accepted]
     return sent

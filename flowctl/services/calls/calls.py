@@ -256,6 +256,7 @@ def messages(
     """Return the messages for payloads; their outcomes are sent to `reply_to`.
 
     `ids` are the ids of the calls (`call_ids`), where the key belongs to more than this socket.
+    An event without a key gets the ID that follows from its value instead.
     """
     if socket.spec.named_by:
         from flowctl.services.calls import sent_events  # its imports take time

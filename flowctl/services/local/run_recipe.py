@@ -17,12 +17,14 @@ from flowctl.model.addresses import address_of, socket_name, socket_of
 from flowctl.model.calls.call_queries import CallFilter, RunCount
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.canvas import COMPLETE, START
+from flowctl.model.calls.held_calls import UNTIL_DECIDED, HeldQuery, HoldReason
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import RunId, new_id
 from flowctl.model.local_run import SocketInputs
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec
 from flowctl.model.networks.naming import links_networks
+from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import CallStatus, ProcessorStatus
 from flowctl.recipe.load import canvases
 from flowctl.services import task_lookup, waiting
@@ -31,7 +33,7 @@ from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.local import started_runs
 from flowctl.services.networks import recipe_reading, recipes, sockets
-from flowctl.services.queues import backlog, queues, stored_calls
+from flowctl.services.queues import backlog, queues
 from flowctl.services.sources.planned_code import Origin
 
 NULL = Payload(body=b"null")
@@ -74,6 +76,8 @@ class RunResults(Struct, frozen=True, kw_only=True):
     """The calls that make the run partial."""
     undecided: dict[str, int] = {}
     """The number of calls that wait for a decision, by socket."""
+    unmatched: dict[str, int] = {}
+    """The number of waits for an event, and of kept events, by socket."""
     seconds: float
 
 
@@ -98,6 +102,7 @@ def sources(spec: NetworkSpec) -> list[str]:
         for socket in processor.sockets
         if (name := socket_name(processor.name, socket.name)) not in receiving
         and socket.schedule is None
+        and processor.type is not ProcessorType.EVENT
     ]
 
 
@@ -292,14 +297,17 @@ def read_results(
     steps = {call.id for call in recorded if call.canvas}  # their results go to their compositions
     failures: list[Call] = []
     undecided = Counter[str]()
+    unmatched = Counter[str]()
     for id_ in run_ids:
         for call, result in records.results_of(id_, end_sockets):
             if call.id not in steps:
                 results.setdefault(call.socket, []).append(result)
         failed = CallFilter(run_id=id_, status=(CallStatus.FAILED,), limit=_LISTED, ascending=True)
         failures += records.page(failed)[0]
-        for queue, count in stored_calls.count_approvals(control, run_id=id_).items():
-            undecided[socket_of(queue)] += count
+        for held in control.store.traffic.held.counts(HeldQuery(run_id=id_)):
+            if held.reason in UNTIL_DECIDED:
+                counts = undecided if held.reason is HoldReason.APPROVAL else unmatched
+                counts[socket_of(held.socket)] += held.count
     return RunResults(
         run_id=run_id,
         count=RunCount.of(recorded),
@@ -307,6 +315,7 @@ def read_results(
         failures=tuple(failures[:_LISTED]),
         omitted=tuple(call for call in recorded if call.is_omitted),
         undecided=dict(undecided),
+        unmatched=dict(unmatched),
         seconds=seconds,
     )
 

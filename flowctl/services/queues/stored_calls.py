@@ -62,11 +62,9 @@ def held_calls(
     return read(query, limit=limit, offset=offset, with_payload=False)
 
 
-def count_approvals(
-    control: Control, *, ids: Collection[str] | None = None, run_id: str = "", network: str = ""
-) -> dict[QueueName, int]:
-    """Return how many of some calls, or of those of a run or network, wait for a decision where."""
-    query = HeldQuery(network=network, ids=ids, run_id=run_id, reason=HoldReason.APPROVAL)
+def count_approvals(control: Control, *, network: str) -> dict[QueueName, int]:
+    """Return how many calls of a network, or of all, wait for a decision where."""
+    query = HeldQuery(network=network, reason=HoldReason.APPROVAL)
     return {row.socket: row.count for row in control.store.traffic.held.counts(query)}
 
 

@@ -27,7 +27,7 @@ from flowctl.model.addresses import (
     short_name_of,
     split_name,
 )
-from flowctl.model.networks.flow import Join, Plug, PlugKind, Topology
+from flowctl.model.networks.flow import Join, Plug, PlugKind, SocketSpec, Topology
 from flowctl.model.networks.nodes import ProcessorType
 
 DELAY = "◷"
@@ -157,6 +157,17 @@ def build(
     return Graph(name=topology.network.name, vertices=tuple(vertices), edges=(*straight, *called))
 
 
+def _holds(type_: ProcessorType | None, spec: SocketSpec, is_own_card: bool) -> list[str]:
+    """Return the row for the socket of an approval, of an event, or of its waits."""
+    if type_ is ProcessorType.APPROVAL:
+        return ["approve" if is_own_card else f"approve {spec.name}"]
+    if type_ is not ProcessorType.EVENT:
+        return []
+    if not is_own_card:
+        return [f"event {spec.name}"] if spec.named_by else []
+    return [f"event by {spec.named_by}" if spec.named_by else "awaits an event"]
+
+
 def _inner_rows(topology: Topology, edges: list[Edge], grain: VertexKind) -> dict[str, list[str]]:
     """Return the rows of each card for what stays within it.
 
@@ -166,16 +177,11 @@ def _inner_rows(topology: Topology, edges: list[Edge], grain: VertexKind) -> dic
     for plug, edge in zip(topology.plugs, edges, strict=False):
         if edge.source == edge.target:
             rows.setdefault(edge.source, []).append(f"{_loop(plug)}{_delay(plug)}")
-    approvals = {
-        processor.name
-        for processor in topology.processors
-        if processor.spec.type is ProcessorType.APPROVAL
-    }
+    types = {processor.name: processor.spec.type for processor in topology.processors}
     for socket in topology.sockets:
         card = socket.name if grain is VertexKind.SOCKET else socket.processor
         rows.setdefault(card, []).extend(_join(socket.spec.join))
-        if socket.processor in approvals:
-            rows[card].append(f"approve {socket.spec.name}" if card != socket.name else "approve")
+        rows[card] += _holds(types.get(socket.processor), socket.spec, card == socket.name)
     for edge in edges:
         if edge.sends and edge.source == edge.target:
             send_rows = [_send_row(*pair, grain) for pair in edge.sends]
