@@ -138,7 +138,7 @@ class RestartedKeys(Repository):
         self, network: str, latest: Mapping[CallId, CallId], works: Sequence[_Work], delay: float
     ) -> dict[CallId, CallId]:
         rows = CanvasRows(self.database)
-        canvases = rows.lock([id_ for work in works for id_ in self._may_have_canvas(work)])
+        canvases = rows.lock([id_ for work in works for id_ in self._outermost_calls(work)])
         bump_revision(self.database)  # after the canvases, as in a commit; senders take turns here
         keys = ReusedKeys(self.database)
         present = keys.present(network, list(latest))
@@ -146,15 +146,16 @@ class RestartedKeys(Repository):
         unchanged = [last for first, last in latest.items() if present[first] == last]
         works, _ = self._find(unchanged)
         for work in works:
-            drop(self.database, [work.run_id if work.is_whole_run else alone(work.calls[0])])
-            for id_ in canvases.keys() & self._may_have_canvas(work):
-                if not canvases[id_].tree.nest:  # this also frees its place in a limit
-                    Closing(rows, CANCELLED).cancel(canvases[id_])
+            # Not the run as a whole: the account of an agent may not cancel one.
+            outermost = self._outermost_calls(work)
+            drop(self.database, [alone(id_) for id_ in outermost])
+            for id_ in sorted(canvases.keys() & outermost):
+                Closing(rows, CANCELLED).cancel(canvases[id_])  # this frees its place in a limit
         ended = {id_ for work in works for id_ in work.calls}
         free = {first: last for first, last in latest.items() if last in ended}
         return present | (keys.renew(network, free, delay) if free else {})
 
-    def _may_have_canvas(self, work: _Work) -> Sequence[CallId]:
-        if work.is_whole_run:
-            return [failure.id for failure in self._failures(work.run_id)]
-        return work.calls
+    def _outermost_calls(self, work: _Work) -> list[CallId]:
+        """Return the calls whose cancellation prevents all retries; steps end with their canvas."""
+        failures = self._failures(work.run_id) if work.is_whole_run else []
+        return sorted({*work.calls, *(failure.id for failure in failures if not failure.position)})

@@ -62,6 +62,17 @@ def test_the_former_failure_cannot_be_retried_beside_the_new_call(
 
 
 @on_sqlite
+def test_a_run_starts_again_if_a_later_call_has_failed(flow: LocalFlow) -> None:
+    PLANS["a"] = lambda: bill.send("a").id
+    BROKEN.add("a")
+    first = start(run_plan)
+    BROKEN.clear()
+    assert start(run_plan) != first
+    repair(flow)
+    assert DONE == ["a"]
+
+
+@on_sqlite
 def test_an_open_run_keeps_its_key_and_a_cancelled_one_does_not(flow: LocalFlow) -> None:
     first = start(bill)
     assert start(bill) == first
