@@ -15,7 +15,7 @@ from tests.simulation.graph import HOME, Flow, Send
 from tests.simulation.recipes import Layout
 
 
-def send(control: Control, flow: Flow, layout: Layout, sent: Send) -> str:
+def send(control: Control, flow: Flow, layout: Layout, sent: Send, *, restart_failed: bool = False) -> str:
     """Do what `Composition.send` does; return the run."""
     node = flow.nodes[sent.target]
     network = layout.network(HOME)
@@ -27,7 +27,7 @@ def send(control: Control, flow: Flow, layout: Layout, sent: Send) -> str:
     # All compositions of an app share their keys.
     key = f"{layout.prefix(flow)}{node.name}-{sent.number}" if sent.form == "twice" else ""
     trace = values.trace_of(sent.number) if flow.is_extended else ""
-    options = SendOptions(key=key, traceparent=trace)
+    options = SendOptions(key=key, traceparent=trace, restart_failed=restart_failed)
     begun = canvases.prepare(
         control, composed.program, [payload(None)], options, network=network, composed=composed
     )

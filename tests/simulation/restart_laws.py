@@ -1,0 +1,91 @@
+"""After the first rest, a user repeats each key twice with `restart_failed`, and then retries all failures.
+
+A key must start one new run if its first call has no result, and none if its run is open or done.
+Nothing of a replaced run may run again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from flowctl.client.values import payload
+from flowctl.errors import Refused
+from flowctl.model.calls.messages import SendOptions
+from flowctl.model.states import CallStatus
+from flowctl.services.calls import calls, run_summaries
+from flowctl.services.networks import sockets
+from flowctl.services.records import send_warnings
+from tests.simulation import programs, values
+from tests.simulation.graph import Flow, Send
+from tests.simulation.laws import Violation
+from tests.simulation.trial import Trial
+
+if TYPE_CHECKING:
+    from tests.simulation.course import Runtime
+
+ENDING = "restart keys"
+
+
+def with_restarts(flow: Flow) -> Flow:
+    return replace(flow, ending=ENDING)
+
+
+class Restarts:
+    def __init__(self, runtime: Runtime, trial: Trial) -> None:
+        self._runtime = runtime
+        self._control = runtime.control
+        self._trial = trial
+        self.replaced: dict[str, str] = {}
+        """The new runs, by those that they replace."""
+
+    def violations(self) -> Iterator[Violation]:
+        trial = self._trial
+        trial.repair()
+        for run, send in trial.sends_by_run().items():
+            if send.form == "twice" and self._control.store.traffic.calls.find([run]):
+                yield from self._restart(run, send)
+        before = len(trial.ledger.read())
+        self._runtime.come_to_rest([trial])
+        trial.repair_and_retry()
+        self._runtime.come_to_rest([trial])
+        for attempt in trial.ledger.read()[before:]:
+            # A join may continue the run of any of its values, and a handler's sends survive.
+            node = trial.flow.nodes[attempt.socket]
+            if attempt.run in self.replaced and not (node.cleans_up or "join" in node.keys):
+                yield Violation("a replaced run continues", attempt.socket)
+        for new in self.replaced.values():
+            if not self._control.store.traffic.runs.state(new):
+                yield Violation("a restarted key sends nothing", new)
+
+    def _restart(self, run: str, send: Send) -> Iterator[Violation]:
+        summary = run_summaries.read(self._control, run)
+        status = calls.find(self._control, run).status
+        warnings: list[str] = []
+        ids = set()
+        with send_warnings.shown_by(warnings.append):
+            for _ in range(2):
+                with suppress(Refused):  # the call was cancelled, and its run has not ended
+                    ids.add(self._send(send))
+        new = ids - {run}
+        has_failed = summary.has_ended and status in (CallStatus.FAILED, CallStatus.CANCELLED)
+        awaits_clean_up = any("cleans up" in warning for warning in warnings)
+        if len(ids) > 1:
+            yield Violation("two restarts make two calls", send.target)
+        elif new and (summary.status == "done" or not summary.has_ended):
+            yield Violation("a key restarts without a failure", summary.status)
+        elif has_failed and not (new or awaits_clean_up):
+            yield Violation("a failed key does not restart", f"{send.target}: {summary.status}")
+        if new:
+            self.replaced[run] = min(new)
+
+    def _send(self, send: Send) -> str:
+        trial = self._trial
+        if trial.flow.nodes[send.target].kind == "program":
+            return programs.send(self._control, trial.flow, trial.layout, send, restart_failed=True)
+        socket = sockets.find(self._control, trial.address(send.target))
+        body = payload(values.first_value(send.number, send.padding))
+        options = SendOptions(key=f"key{send.number}", restart_failed=True)
+        return calls.send(self._control, socket, [body], options)[0]
