@@ -12,7 +12,7 @@ from typing import Protocol
 
 from flowctl.errors import FlowError, RecipeError
 from flowctl.services.control import Control
-from tests.simulation import advice_laws, cover_laws, laws, overlap_laws, records
+from tests.simulation import advice_laws, cover_laws, laws, overlap_laws, records, restart_laws
 from tests.simulation.composition_laws import CompositionLaws
 from tests.simulation.descent import Unspecified
 from tests.simulation.disturbances import Disturbances
@@ -53,6 +53,8 @@ class Outcome:
     """How many processes crashed."""
     followed: int = 0
     """How many advised commands were run."""
+    restarted: int = 0
+    """How many keys have started again."""
     lists: list[str] = field(default_factory=list)
     """The lists that functions received before the first rest, in their order."""
 
@@ -102,7 +104,7 @@ def run(runtime: Runtime, flows: Sequence[Flow]) -> list[Outcome]:
             course.trial.cancel_waiting()
     runtime.come_to_rest(trials)
     for course in courses:
-        if not course.follows_advice:
+        if not (course.follows_advice or course.restarts_keys):
             course.check_first_rest()
     going = [course for course in courses if course.continues]
     if any(course.trial.flow.ending == "unstream" for course in going):
@@ -139,6 +141,7 @@ class _Course:
         self.outcome = Outcome(flow)
         self.continues = False
         self.follows_advice = flow.ending == advice_laws.ENDING
+        self.restarts_keys = flow.ending == restart_laws.ENDING
         self._was_interrupted = False
         self._runtime = runtime
         self._state_laws = StateLaws(runtime, self.trial)
@@ -218,6 +221,11 @@ class _Course:
             follower = advice_laws.Follower(self._runtime, self.trial)
             outcome.violations += follower.violations()
             outcome.followed = follower.followed
+        elif self.restarts_keys:
+            self.trial.watchers.clear()
+            restarts = restart_laws.Restarts(self._runtime, self.trial)
+            outcome.violations += restarts.violations()
+            outcome.restarted = len(restarts.replaced)
         elif flow.is_extended and not (flow.cluster or outcome.violations or outcome.unspecified):
             self.trial.watchers.clear()
             sequels = Sequels(self._runtime, self.trial)

@@ -15,7 +15,9 @@ from tests.simulation.graph import HOME, Flow, Send
 from tests.simulation.recipes import Layout
 
 
-def send(control: Control, flow: Flow, layout: Layout, sent: Send, *, restart_failed: bool = False) -> str:
+def send(
+    control: Control, flow: Flow, layout: Layout, sent: Send, *, restart_failed: bool = False
+) -> str:
     """Do what `Composition.send` does; return the run."""
     node = flow.nodes[sent.target]
     network = layout.network(HOME)

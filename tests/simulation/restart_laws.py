@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
+from itertools import count
 from typing import TYPE_CHECKING
 
 from flowctl.client.values import payload
@@ -19,7 +20,11 @@ from flowctl.services.calls import calls, run_summaries
 from flowctl.services.networks import sockets
 from flowctl.services.records import send_warnings
 from tests.simulation import programs, values
+from tests.simulation.combined_grammar import draw_combined
+from tests.simulation.compositions import Failed
+from tests.simulation.descent import Unspecified
 from tests.simulation.graph import Flow, Send
+from tests.simulation.interpreter import Interpreter
 from tests.simulation.laws import Violation
 from tests.simulation.trial import Trial
 
@@ -27,6 +32,20 @@ if TYPE_CHECKING:
     from tests.simulation.course import Runtime
 
 ENDING = "restart keys"
+
+
+def draw_failing(seed: int) -> Flow:
+    """Return the first combined flow of a seed in which a composition with a key fails."""
+    for attempt in count():
+        flow = replace(draw_combined(seed + attempt * 10_007), seed=seed)
+        keyed = {send.target for send in flow.sends if send.form == "twice"}
+        with suppress(Unspecified):
+            compositions = Interpreter(flow).run(flow.sends).compositions
+            if any(
+                own.node.name in keyed and isinstance(own.outcome, Failed) for own in compositions
+            ):
+                return flow
+    raise AssertionError
 
 
 def with_restarts(flow: Flow) -> Flow:

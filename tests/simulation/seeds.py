@@ -40,6 +40,10 @@ def _advice_was_followed(outcomes: list[Outcome]) -> bool:
     return sum(outcome.followed for outcome in outcomes) > len(outcomes)
 
 
+def _keys_have_restarted(outcomes: list[Outcome]) -> bool:
+    return sum(outcome.restarted for outcome in outcomes) >= len(outcomes) / 3
+
+
 def _names_before(*later: str) -> tuple[str, ...]:
     """Return the operations that existed when a seed was found."""
     return tuple(name for name in operations.NAMES if name not in later)
@@ -84,6 +88,7 @@ TESTED = (
     Seeds("advice", SERIES["advice"], (), _ADVISED, _advice_was_followed),
     Seeds("events", SERIES["events"], (), range(16), _operations_took_place),
     Seeds("events-workers", SERIES["events-workers"], (), range(6), _processes_crashed),
+    Seeds("restarts", SERIES["restarts"], (), range(8), _keys_have_restarted),
     Seeds("combined", SERIES["combined"], (), range(8), _most_are_accepted),
     Seeds(
         "combined-disturbances",

@@ -17,6 +17,7 @@ from tests.simulation.graph import Flow
 from tests.simulation.guard_grammar import draw_with_guards
 from tests.simulation.histories import with_operations
 from tests.simulation.long_loops import with_long_loop
+from tests.simulation.restart_laws import draw_failing, with_restarts
 from tests.simulation.workers.backlogs import with_cluster
 from tests.simulation.workers.single_starts import with_single_starts
 
@@ -56,6 +57,13 @@ def _advised(seed: int) -> Flow:
     return with_advice(flow)
 
 
+def _restarted(seed: int) -> Flow:
+    """Return a combined flow whose keys start again. By its seed it is disturbed, or on stepped workers."""
+    flow = draw_failing(seed)
+    flow = with_disturbances(flow) if seed % 3 == 2 else flow
+    return with_restarts(with_cluster(flow) if seed % 4 == 0 else flow)
+
+
 SERIES: dict[str, Callable[[int], Flow]] = {
     "flows": lambda seed: with_long_loop(draw(seed)),
     "histories": lambda seed: with_operations(draw(seed)),
@@ -66,6 +74,7 @@ SERIES: dict[str, Callable[[int], Flow]] = {
     "guards": _guarded,
     "extensions": _extended,
     "advice": _advised,
+    "restarts": _restarted,
     "events": draw_events,
     "events-workers": lambda seed: draw_events(seed, on_workers=True),
     "combined": _combined,

@@ -18,6 +18,7 @@ LOCAL = {
     "extensions": 2,
     "histories": 2,
     "advice": 1,
+    "restarts": 1,
     "flows": 1,
     "disturbances": 1,
     "guards": 1,
