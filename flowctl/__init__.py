@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from flowctl.portable.tasks.pending_approvals import PendingApproval
     from flowctl.portable.tasks.run_summaries import RunSummary
     from flowctl.portable.tasks.runs import DeletedCalls, Run
+    from flowctl.portable.tasks.schedules import ScheduleSummary
     from flowctl.portable.tasks.sending import Dispatcher
 
 __version__ = "0.8.0"
@@ -43,6 +44,7 @@ __all__ = [
     "Route",
     "Run",
     "RunSummary",
+    "ScheduleSummary",
     "Task",
     "TimedOut",
     "__version__",
@@ -71,6 +73,7 @@ _PLACES = {
     "Route": "flowctl.authoring",
     "Run": "flowctl.portable.tasks.runs",
     "RunSummary": "flowctl.portable.tasks.run_summaries",
+    "ScheduleSummary": "flowctl.portable.tasks.schedules",
     "Task": "flowctl.portable.tasks.app",
     "TimedOut": "flowctl.errors",
     "funnel": "flowctl.client",

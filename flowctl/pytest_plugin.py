@@ -58,6 +58,9 @@ class _Guard(sending.Dispatcher):
     def approval_client(self, approval: Any) -> NoReturn:
         self.handle(approval, "")
 
+    def schedule_client(self, app: Any, task: Any) -> NoReturn:
+        self.handle(task or app, "")
+
     def handle(self, task: Any, call_id: str) -> NoReturn:
         _refuse(
             f"{task.name}() would reach a real cluster: add the fixture local_flow to the test, "

@@ -107,6 +107,8 @@ class ReadHandlers:
         ran_by = query.get("ran_by", "")
         if kind in ("call", "run"):
             call_filter = selecting(control, call_filter, tags, ran_by)
+        elif kind == "schedule":
+            call_filter = selecting(control, call_filter, tags)
         table = kinds.page(
             control,
             kind,

@@ -568,6 +568,19 @@ class _Dispatcher(sending.Dispatcher):
     def handle(self, task: Task[..., Any], call_id: str) -> Handle[Any]:
         return _LocalHandle(self._flow, recorded_call(call_id), *converters_of(task))
 
+    def schedule_client(self, app: App, task: Task[..., Any] | None) -> Any:
+        from flowctl.client.schedules import ScheduleClient
+
+        flow = self._flow
+
+        @contextmanager
+        def opening() -> Iterator[tuple[Control, str, Socket | None]]:
+            with flow._lock:
+                flow.load(app)
+                yield flow._control, app.name, flow._socket(task) if task else None
+
+        return ScheduleClient(app, opening)
+
     def approval_client(self, approval: DeclaredApproval[Any, Any]) -> ApprovalClient:
         flow = self._flow
 

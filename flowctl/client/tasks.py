@@ -31,6 +31,7 @@ from flowctl.services.outages import needing_database, sending
 if TYPE_CHECKING:
     from flowctl.client.approvals import ApprovalClient
     from flowctl.client.runs import RunClient
+    from flowctl.client.schedules import ScheduleClient
     from flowctl.portable.tasks.approvals import Approval
     from flowctl.services.control import Control
 
@@ -140,6 +141,23 @@ class ClusterDispatcher(Dispatcher):
             lambda: nullcontext(self._session(app).control),
             lambda call_id: Handle(self._session(app), recorded_call(call_id)),
         )
+
+    def schedule_client(self, app: App, task: Task[..., Any] | None) -> ScheduleClient:
+        """Return the object that manages the run-time schedules of an app, or of one task."""
+        from flowctl.client.schedules import ScheduleClient, present_network  # few senders need it
+
+        @contextmanager
+        def opening() -> Iterator[tuple[Control, str, Socket | None]]:
+            session = self._session(app)
+            session.control.store.check_compatible()  # a sender also accepts an older schema
+            if task is None:
+                yield session.control, present_network(session), None
+                return
+            session.forget()  # a schedule under a former name would be stranded
+            socket = _find(session, task)
+            yield session.control, socket.network, socket
+
+        return ScheduleClient(app, opening)
 
     def django_tasks(self) -> Any:
         """Return the connection for `django.tasks`."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -271,7 +272,7 @@ class JoinRow(Struct, frozen=True):
 
 
 class ScheduleRow(Struct, frozen=True):
-    """A socket with a schedule."""
+    """A schedule, with the name of its socket."""
 
     name: SocketName
     network: str
@@ -288,14 +289,27 @@ class ScheduleRow(Struct, frozen=True):
     """The name of an entry that the socket sends as Celery's beat; the row is about that entry."""
     kind: str = ""
     """The class of that entry's schedule, if only its code knows the times."""
+    key: str = ""
+    """The key of a run-time schedule."""
+    tags: tuple[str, ...] = ()
+    is_stranded: bool = False
+    """Whether the socket of a run-time schedule was removed."""
+
+    @property
+    def full_name(self) -> str:
+        """Its name in commands: `tasks.report`, or `tasks.report:KEY`."""
+        suffix = self.key or self.entry
+        return f"{self.name}:{suffix}" if suffix else self.name
 
     @property
     def status(self) -> str:
-        """`running`, `overdue`, `paused`, `stopped`, `missed` or `done`.
+        """`running`, `overdue`, `paused`, `stopped`, `stranded`, `missed` or `done`.
 
         >>> ScheduleRow("a.b", "shop", Schedule(every=5, paused=True), None, None).status
         'paused'
         """
+        if self.is_stranded:
+            return "stranded"
         if self.schedule.paused:
             return "paused"
         if self.suspension:
@@ -313,13 +327,16 @@ class ScheduleRow(Struct, frozen=True):
         >>> ScheduleRow("a.b", "shop", Schedule(every=5, paused=True), None, None).outlook
         'the schedule of a.b is paused; flowctl schedule resume a.b'
         """
+        name = self.full_name
+        if self.is_stranded:
+            return f"{name} is not called: its task was removed"
         if self.is_overdue:
-            return f"{self.name}: its call at {clock_time(self.next, 'seconds')} is overdue"
+            return f"{name}: its call at {clock_time(self.next, 'seconds')} is overdue"
         if self.next:
-            return f"{self.name}: next call at {clock_time(self.next, 'seconds')}"
+            return f"{name}: next call at {clock_time(self.next, 'seconds')}"
         if self.schedule.paused:
-            return f"the schedule of {self.name} is paused; flowctl schedule resume {self.name}"
-        return self.suspension or f"{self.name} is not called again: its schedule has ended"
+            return f"the schedule of {name} is paused; flowctl schedule resume {shlex.quote(name)}"
+        return self.suspension or f"{name} is not called again: its schedule has ended"
 
 
 class FailureGroup(Struct, frozen=True):

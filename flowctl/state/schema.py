@@ -182,7 +182,9 @@ class Schema(Repository):
                 self.database.execute(statement)
         for function in self._created_objects(_FUNCTION):
             self.database.execute(f"DROP FUNCTION IF EXISTS {function}")
-        for name in reversed(self._created_objects(_TABLE)):
+        # Later tables refer to earlier ones, except that `fire` refers to `schedule`.
+        created = sorted(self._created_objects(_TABLE), key=lambda name: name == "fire")
+        for name in reversed(created):
             if name in own_tables:
                 self.database.execute(f'DROP TABLE "{name}"')
         self.database.execute(f"DROP TABLE {_VERSIONS}")

@@ -66,6 +66,7 @@ if TYPE_CHECKING:
     from flowctl.state.fleet.fleet import Fleets
     from flowctl.state.fleet.hosts import Hosts
     from flowctl.state.fleet.schedulers import Schedulers
+    from flowctl.state.fleet.schedules import Schedules
     from flowctl.state.fleet.scheduling import Scheduling
     from flowctl.state.fleet.upgrades import Upgrades
     from flowctl.state.networks.flows import Flows
@@ -272,6 +273,8 @@ class Store:
     """Random samples of recorded calls."""
     learned_sends: LearnedSends = _repository("state.records.learned_sends", "LearnedSends")
     """Which socket sends to which."""
+    schedules: Schedules = _repository("state.fleet.schedules", "Schedules")
+    """Declared and run-time schedules."""
     scheduling: Scheduling = _repository("state.fleet.scheduling", "Scheduling")
     """Lease of the leader, fired schedules, samples."""
     journal: Journal = _repository("state.networks.journal", "Journal")

@@ -319,4 +319,7 @@ GOALS = (
     Goal("21h", "size of the database after 8 times the retention time, compared with 4 times", _retention_ratio("MB/8", "MB/4"), 1 + FLAT / 100, unit="x"),
     Goal("21i", "CPU use of an idle schedulerd with 1,000 processors, of one core (SQLite)", _of_unused(_UNUSED_EMBEDDED, "schedulerd, % of a cpu"), 2, unit="%"),
     Goal("21j", "the same with RabbitMQ and Postgres", _of_unused(_UNUSED_SERVERS, "schedulerd, % of a cpu"), 2, unit="%"),
+    Goal("22a", "CPU use of an idle schedulerd with 100,000 schedules, of one core", worst(*(f"schedules/{n}/idle leader, % of a cpu" for n in (EMBEDDED, OURS))), 2, unit="%"),
+    Goal("22b", "time until 10,000 schedules with the same due time have fired, if the leader is killed", worst(*(f"schedules/{n}/burst with a killed leader, s" for n in (EMBEDDED, OURS))), 60, unit="s"),
+    Goal("22c", "calls that run twice in that case", worst(*(f"schedules/{n}/burst with a killed leader, calls that ran twice" for n in (EMBEDDED, OURS))), 0),
 )  # fmt: skip

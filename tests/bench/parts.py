@@ -28,6 +28,7 @@ from tests.bench import (
     recording,
     releases,
     retention,
+    schedules,
     startup,
     streams,
     tags,
@@ -96,6 +97,9 @@ PARTS = {
     "partitions": Part(partitions.measure, "limits by a field, beside DBOS"),
     "batches": Part(batches.measure, "batches beside direct calls and Ray Serve"),
     "waits": Part(waits.measure, "100,000 waiting runs beside none"),
+    "schedules": Part(
+        schedules.measure, "100,000 run-time schedules", limit=1800.0, method=schedules.METHOD
+    ),
     "releases": Part(releases.measure, "good and bad canaries under load; simulated releases"),
     "unused-embedded": _unused(EMBEDDED),
     "unused-servers": _unused(OURS),

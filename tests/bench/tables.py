@@ -108,6 +108,7 @@ def _complete_tables(record: dict[str, Any]) -> dict[str, str]:
         "values": large_values(figures),
         "streams": by_pair(figures, "streams", "what is measured", str),
         "waits": by_pair(figures, "waits", "100,000 runs in delays and joins"),
+        "schedules": by_pair(figures, "schedules", "100,000 run-time schedules"),
         "unused-embedded": unused(figures, f"unused-embedded/{EMBEDDED}/", "SQLite"),
         "unused-servers": unused(figures, f"unused-servers/{OURS}/", "RabbitMQ + Postgres"),
         "workers": workers(figures),

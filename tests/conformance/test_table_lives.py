@@ -60,6 +60,7 @@ APPLIED = {"network", "processor", "socket", "plug", "call", "result"}
 VALUES: dict[str, Any] = {
     "canvas.failed": True,
     "canvas_node.path": "0",
+    "fire.schedule_id": None,
     "fire.waiting_since": None,
     "journal.shift": "null",
     "library.recipe": '{"name": "entry"}',

@@ -243,3 +243,10 @@ class Flow:
     def scheduled(self) -> Node | None:
         """The socket with a schedule."""
         return next((n for n in self.nodes.values() if "overlap" in n.keys), None)
+
+    @property
+    def has_keyed_schedule(self) -> bool:
+        """Whether a program saves its schedule at run time, in place of the recipe."""
+        node = self.scheduled
+        is_task = node and node.kind in ("task", "generator") and node.parameters == ("x",)
+        return bool(is_task) and self.seed % 2 == 1

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from flowctl.model.networks.schedule import Schedule
 from tests.simulation import values
 from tests.simulation.expressions import APPROVALS
 from tests.simulation.graph import FAR, HOME, INNER, Flow, Node, Plug
@@ -192,7 +193,9 @@ def _add_socket(processors: Document, flow: Flow, node: Node, layout: Layout) ->
         keys["task"] = name
     if "cron" in keys:
         keys["cron"] = f"*/{layout.durations['period']} * * * * *"
-    if node is flow.scheduled:
+    if node is flow.scheduled and flow.has_keyed_schedule:
+        keys = {key: value for key, value in keys.items() if key not in Schedule.__struct_fields__}
+    elif node is flow.scheduled:
         keys["payload"] = values.first_value(0)
     own = {"type": node.kind} if node.kind in _TYPES else PROCESSORS[node.processor]
     processors.setdefault(layout.processor(flow, node), {**own, "sockets": {}})["sockets"][name] = (

@@ -16,12 +16,14 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Message, SendOptions
 from flowctl.model.calls.waits import Wait
+from flowctl.model.networks.schedule import Overlap, Schedule
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import (
     approvals,
     calls,
     cancellations,
     failed_calls,
+    keyed_schedules,
     retry_checks,
     retrying,
     schedules,
@@ -38,6 +40,7 @@ from tests.simulation.graph import HOME, Flow, Send
 from tests.simulation.recipes import Document, Layout
 
 _ALL = 1_000_000
+_KEY = "acme/weekly"
 
 
 class Published(NamedTuple):
@@ -147,6 +150,21 @@ class Trial:
         """Send the inputs, unless a schedule does."""
         for send in () if self.flow.scheduled else self.flow.sends:
             self.send(send)
+        if self.flow.has_keyed_schedule:
+            self._save_schedule()
+
+    def _save_schedule(self) -> None:
+        node = self.flow.scheduled
+        period = self.layout.durations["period"]
+        schedule = Schedule(
+            cron=f"*/{period} * * * * *" if "cron" in node.keys else "",
+            every=0.0 if "cron" in node.keys else period,
+            overlap=Overlap(node.keys["overlap"]),
+            paused=node.keys.get("paused", False),
+            payload=json.dumps({"x": values.first_value(0)}),
+        )
+        socket = sockets.find(self._control, self.address(node.name))
+        keyed_schedules.save(self._control, socket, keyed_schedules.NewSchedule(_KEY, schedule))
 
     def send(self, send: Send) -> None:
         """Start the next run; raise `PublishFailed` if its queue is full."""
@@ -176,7 +194,8 @@ class Trial:
 
     def stop_schedule(self) -> None:
         if node := self.flow.scheduled:
-            schedules.pause(self._control, self.address(node.name))
+            key = f":{_KEY}" if self.flow.has_keyed_schedule else ""
+            schedules.pause(self._control, self.address(node.name) + key)
 
     def act(self) -> bool:
         """Decide at approvals, and cancel delayed calls; return whether there was any."""

@@ -203,10 +203,19 @@ class ActiveCall(Struct):
         """Whether its call may be running elsewhere, or have ended.
 
         A sender that ends twice, by a purge and after its undo, repeats an absence without a flag.
+        A call that needs a query before its start for another reason counts, too.
         """
         message = self.message
+        if self.redelivered or self.starts_once or (message.scheduled and self.needs_its_schedule):
+            return True
         is_repeat = message.again or message.keyed or message.content_type == ABSENT
-        return self.redelivered or self.starts_once or (is_repeat and self.place is None)
+        return is_repeat and self.place is None
+
+    @property
+    def needs_its_schedule(self) -> bool:
+        """Whether it must not start if its run-time schedule was paused or deleted."""
+        message = self.message
+        return message.scheduled and bool(message.schedule_id) and message.attempt == 1
 
     @property
     def is_to_be_held(self) -> bool:

@@ -252,6 +252,8 @@ def end_unscheduled(call: ActiveCall, admission: Admission) -> Decision | None:
     message = call.message
     if not message.scheduled or message.attempt > 1 or call.is_recorded or call.parts:
         return None
+    if message.schedule_id:  # see `ended_schedules.py`
+        return None
     sockets = admission.assignment.sockets if admission.assignment else ()
     socket = next((present for present in sockets if present.id == call.route.socket.id), None)
     if socket is None or message.sent_at is None:

@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from flowctl.base.text.formatting import plural
 from flowctl.cli.commands.queues import report_unserved
 from flowctl.cli.commands.show import list_kind
 from flowctl.cli.frame.completion import complete_socket
@@ -15,15 +16,19 @@ from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
+from flowctl.model.networks.stored_schedules import ALL_KEYS
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services.calls import backfills, schedules
-from flowctl.services.networks import sockets
 
 app = command_app(group=True)
 
 Name = Annotated[
     str,
-    typer.Argument(metavar="TASK", help="Task, such as report.", autocompletion=complete_socket),
+    typer.Argument(
+        metavar="TASK",
+        help="Task, such as report; report:KEY is one of its run-time schedules.",
+        autocompletion=complete_socket,
+    ),
 ]
 
 
@@ -85,14 +90,18 @@ def set_(
         row = schedules.put(
             control, socket, times, payload=payload, timezone=zone, catchup=catchup, overlap=overlap
         )
-        _report(session.flags, row.name, row.outlook)
+        _report(session.flags, row.full_name, row.outlook)
 
 
 @app.command(name="rm", epilog="flowctl schedule rm price.refresh")
 def rm(ctx: typer.Context, socket: Name) -> None:
-    """Remove the schedule of a task."""
+    """Remove a schedule; `'TASK:*'` removes all run-time schedules of a task."""
     session = session_of(ctx)
     with session.control() as control:
+        if _names_all(socket):
+            count = schedules.delete_all(control, socket)
+            _report(session.flags, socket, f"{plural(count, 'run-time schedule')} removed")
+            return
         name = schedules.take(control, socket)
         _report(session.flags, name, f"schedule of {name} removed")
 
@@ -100,19 +109,30 @@ def rm(ctx: typer.Context, socket: Name) -> None:
 @app.command(name="pause", epilog="flowctl schedule pause price.refresh")
 def pause(ctx: typer.Context, socket: Name) -> None:
     """Pause a schedule; its runs that have not started are cancelled, and later ones skipped."""
-    session = session_of(ctx)
-    with session.control() as control:
-        row = schedules.pause(control, socket)
-        _report(session.flags, row.name, row.outlook)
+    _pause(ctx, socket, paused=True)
 
 
 @app.command(name="resume", epilog="flowctl schedule resume price.refresh")
 def resume(ctx: typer.Context, socket: Name) -> None:
     """Resume a paused schedule."""
+    _pause(ctx, socket, paused=False)
+
+
+def _pause(ctx: typer.Context, address: str, *, paused: bool) -> None:
     session = session_of(ctx)
     with session.control() as control:
-        row = schedules.pause(control, socket, paused=False)
-        _report(session.flags, row.name, row.outlook)
+        if _names_all(address):
+            count = plural(
+                schedules.pause_all(control, address, paused=paused), "run-time schedule"
+            )
+            _report(session.flags, address, f"{count} {'paused' if paused else 'resumed'}")
+        else:
+            row = schedules.pause(control, address, paused=paused)
+            _report(session.flags, row.full_name, row.outlook)
+
+
+def _names_all(address: str) -> bool:
+    return schedules.has_key(address) and address.partition(":")[2] == ALL_KEYS
 
 
 @app.command(name="fire", epilog="flowctl schedule fire price.refresh")
@@ -122,7 +142,7 @@ def fire(ctx: typer.Context, socket: Name) -> None:
     with session.control() as control:
         call = schedules.fire(control, socket)
         _report(session.flags, socket, f"{socket} called: {call}")
-        report_unserved(session, control, [sockets.find(control, socket).queue])
+        report_unserved(session, control, [schedules.find(control, socket)[0].queue])
 
 
 @app.command(
@@ -149,7 +169,7 @@ def backfill(
     with session.control() as control:
         requested = backfills.request(control, socket, start, end)
         document = {"due": [due.isoformat() for due in requested.due], "covered": requested.covered}
-        show_done(session.flags, "schedule", requested.socket.name, requested.sentence, document)
+        show_done(session.flags, "schedule", requested.stored.name, requested.sentence, document)
         if requested.warning:
             print_message(session.flags, f"warning: {requested.warning}")
         if requested.due:

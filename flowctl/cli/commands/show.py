@@ -47,7 +47,7 @@ ls_app = command_app()
 show_app = command_app()
 get_app = command_app()
 
-Page = Annotated[int, typer.Option("-p", "--page", min=1, help="calls: page to show.")]
+Page = Annotated[int, typer.Option("-p", "--page", min=1, help="calls, schedules: page to show.")]
 Rows = Annotated[
     int,
     typer.Option(
@@ -91,7 +91,7 @@ _ON_NAMED = "on a named object"
 _CALLS = ("call",)
 _RECORDS = ("call", "run")
 _KINDS_OF_OPTION = {
-    "page": (*_CALLS, "approval"),
+    "page": (*_CALLS, "approval", "schedule"),
     "rows": ("call", "run", "change", "version"),
     "unfinished": _RECORDS,
     "ascending": _CALLS,
@@ -99,10 +99,10 @@ _KINDS_OF_OPTION = {
     "waits": ("run",),
     "run": _CALLS,
     "input_text": _CALLS,
-    "socket": _RECORDS,
+    "socket": (*_RECORDS, "schedule"),
     "since": _RECORDS,
     "before": _RECORDS,
-    "tag": _RECORDS,
+    "tag": (*_RECORDS, "schedule"),
     "ran_by": _RECORDS,
     "processor": (
         "socket",

@@ -170,6 +170,7 @@ class SendOptions(RunAttributes, frozen=True, kw_only=True):
     is_checked: bool = False
     """The sender has the code of the task, and checked the arguments by its annotations."""
     scheduled: bool = False
+    schedule_id: str = ""
     replays: str = ""
     lifetime: float = 0.0
     """Seconds from the sending of each message until it expires; 0 for never."""
@@ -274,6 +275,8 @@ class Message(Value, frozen=True, kw_only=True):
     """The time after which its call must not start."""
     scheduled: bool = False
     """The scheduler sent it, so a pause of the schedule cancels it."""
+    schedule_id: str = ""
+    """The run-time schedule that sent it; empty for a declared schedule."""
     timed: bool = False
     """Its plug has delayed it, so a later change of that delay does not concern it."""
     reason: str = ""

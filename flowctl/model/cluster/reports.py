@@ -86,6 +86,7 @@ class Fire(Struct, frozen=True, kw_only=True):
     """A due time of a schedule that was processed."""
 
     socket: QueueName
+    """The `fire_name` of its schedule."""
     due_at: datetime
     call_id: CallId
     """Empty if the run was skipped, or waits."""
@@ -96,6 +97,8 @@ class Fire(Struct, frozen=True, kw_only=True):
     """It makes up for a past time, so `overlap` delays it but never skips it."""
     missed: str = ""
     """Description of skipped runs, for the event that reports them."""
+    subject: str = ""
+    """The name of the schedule in that event; by default, that of the socket."""
 
 
 class Sample(Struct, frozen=True, kw_only=True):

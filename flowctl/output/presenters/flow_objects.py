@@ -180,19 +180,6 @@ def _describe_task(control: Control, name: str) -> Sheet:
     return flow_views.task_sheet(task, users, control.clock.now())
 
 
-def _list_schedules(control: Control, selection: Selection) -> Table:
-    from flowctl.output.render.networks import schedules as schedule_views
-    from flowctl.services.calls import beat_entries, schedules
-
-    rows = schedules.list_schedules(control, selection.network)
-    return schedule_views.schedules(beat_entries.with_entries(control, rows), control.clock.now())
-
-
-def _describe_schedule(control: Control, name: str) -> Sheet:
-    """Return the details of its socket; for an entry of beat, of the socket that sends it."""
-    return _describe_socket(control, name.partition(":")[0])
-
-
 def _list_plugs(control: Control, selection: Selection) -> Table:
     return flow_views.plugs(plugs.list_plugs(control, selection.network), control.clock.now())
 
@@ -210,7 +197,6 @@ PAGES = {
     "socket": Page(_list_sockets, _describe_socket),
     "task": Page(_list_tasks, _describe_task),
     "join": Page(_list_joins, _describe_join),
-    "schedule": Page(_list_schedules, _describe_schedule),
     "plug": Page(_list_plugs, _describe_plug),
 }
 """Read by `kinds.py`, which imports this module by its name."""

@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     )
     from flowctl.portable.tasks.pending_approvals import Tags
     from flowctl.portable.tasks.runs import DeletedCalls, Run
+    from flowctl.portable.tasks.schedules import Schedules, UnsavedSchedule
 
     P = ParamSpec("P")
 else:
@@ -379,6 +380,37 @@ class Task(Sender[P, R]):
         client = sending.dispatcher().run_client(self.app)
         return await client.in_thread(lambda: self.handle(key=key))  # type: ignore[no-any-return]
 
+    def schedule(  # noqa: PLR0913 - they are keywords
+        self,
+        key: str,
+        *,
+        cron: str | None = None,
+        every: float | str | timedelta | None = None,
+        at: str | datetime | None = None,
+        timezone: str = "UTC",
+        tags: Mapping[str, object] | None = None,
+        catchup: Literal["skip", "once", "all"] = "once",
+        overlap: Literal["allow", "skip", "queue-one"] = "allow",
+        paused: bool | None = None,
+    ) -> UnsavedSchedule[P]:
+        """Describe a run-time schedule of this task; `.save(ARGUMENTS)` creates or replaces it.
+
+        Give one of `cron`, `every` and `at`. The `tags` select the schedule in `schedules`, and its
+        runs get them. Without `paused`, a paused schedule with this key stays paused.
+        """
+        from flowctl.portable.tasks.schedules import UnsavedSchedule  # a send does not need it
+
+        times = {"cron": cron, "every": every, "at": at, "timezone": timezone}
+        rules = {"tags": tags, "catchup": catchup, "overlap": overlap, "paused": paused}
+        return UnsavedSchedule(self, key, {**times, **rules})
+
+    @property
+    def schedules(self) -> Schedules:
+        """The run-time schedules of this task, to list, pause, resume or delete them."""
+        from flowctl.portable.tasks.schedules import Schedules
+
+        return Schedules(self.app, self)
+
 
 if TYPE_CHECKING:
 
@@ -482,6 +514,13 @@ class App:
 
     def __repr__(self) -> str:
         return f"App({self.name!r})"
+
+    @property
+    def schedules(self) -> Schedules:
+        """The run-time schedules of all tasks, to list, pause, resume or delete them."""
+        from flowctl.portable.tasks.schedules import Schedules  # a send does not need it
+
+        return Schedules(self)
 
     @overload
     def task(self, function: Callable[P, _Never], /) -> Task[P, _Never]: ...  # type: ignore[overload-overlap]

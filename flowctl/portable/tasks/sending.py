@@ -114,6 +114,13 @@ class Dispatcher(ABC):
             "do it in a program or a test, not in a task"
         )
 
+    def schedule_client(self, app: Any, task: Any) -> Any:
+        """Return the object that manages the run-time schedules of an app, or of one task."""
+        raise RuntimeError(
+            f"the schedules of {(task or app).name} cannot be read or changed from here; "
+            "do it in a program or a test, not in a task"
+        )
+
     def call(self, request: Request) -> Any:
         """Send a call, and return its result."""
         return self.send(request).result(request.timeout)

@@ -35,7 +35,7 @@ def check_schedule(path: str, schedule: Schedule, notes: Notes) -> None:
 
 def check_timezone(path: str, name: str, notes: Notes) -> None:
     """Report an unknown time zone; `path` is that of the mapping with the key `timezone`."""
-    if not _is_zone(name):
+    if not is_zone(name):
         message = f'there is no time zone "{name}"'
         notes.add(f"{path}.timezone", message, "such as UTC or Europe/Berlin")
 
@@ -73,7 +73,7 @@ def _bad_field(reason: str, fields: list[str]) -> str:
     return f'its {name} "{fields[index]}" is not {_RANGES[name]}'
 
 
-def _is_zone(name: str) -> bool:
+def is_zone(name: str) -> bool:
     """Look up a time zone in Python's database."""
     if name == "UTC":
         return True

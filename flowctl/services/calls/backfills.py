@@ -20,6 +20,7 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.schedule import Catchup, Schedule
+from flowctl.model.networks.stored_schedules import StoredSchedule
 from flowctl.planning.schedule import due_text, times_between, zone_of
 from flowctl.recipe.syntax.times import moment
 from flowctl.services import change_log
@@ -36,6 +37,7 @@ class Backfill(Struct, frozen=True):
     """The outcome of a request for a backfill."""
 
     socket: Socket
+    stored: StoredSchedule
     due: list[datetime]
     """The due times that will run, in the time zone of the schedule."""
     covered: int
@@ -51,7 +53,7 @@ class Backfill(Struct, frozen=True):
         return (
             f"{plural(self.forgotten, 'due time')} up to {self.due[self.forgotten - 1].isoformat()}"
             " may run a second time, because runs that old are not remembered;"
-            f" to stop the backfill: flowctl schedule pause {self.socket.address}"
+            f" to stop the backfill: flowctl schedule pause {shlex.quote(self.stored.address)}"
         )
 
     @property
@@ -60,10 +62,10 @@ class Backfill(Struct, frozen=True):
         covered = f"{plural(self.covered, 'due time')} already run or queued"
         if not self.due:
             reason = covered if self.covered else "no due time in this range"
-            return f"{self.socket.name}: nothing to backfill: {reason}"
+            return f"{self.stored.name}: nothing to backfill: {reason}"
         ends = dict.fromkeys(due.isoformat() for due in (self.due[0], self.due[-1]))
         queued = (
-            f"{self.socket.name}: {plural(len(self.due), 'run')} queued for {' to '.join(ends)}"
+            f"{self.stored.name}: {plural(len(self.due), 'run')} queued for {' to '.join(ends)}"
         )
         return f"{queued}; {covered}" if self.covered else queued
 
@@ -77,32 +79,28 @@ def request(control: Control, address: str, start: str, end: str = "") -> Backfi
         InvalidInput: the socket has no schedule, or the range is invalid or has too many due times.
         Refused: another user locked the processor or its network.
     """
-    socket = schedules.scheduled_socket(control, address)
+    socket, stored = schedules.find(control, address)
     control.may_write(Right.OPERATE, socket.network)
-    schedule = socket.spec.schedule
+    schedule = stored.schedule
     store = control.store
-    assert schedule is not None
-    last = store.scheduling.last_fire(socket.queue)
-    # The time from which the scheduler counts: the last fire, or the start of the schedule.
-    anchor = max(last, socket.timed_at) if last else socket.timed_at
+    anchor = stored.handled_until
     times = _due_times(schedule, anchor, *_range(schedule, start, end, control.clock.now()))
     # The scheduler counts from the latest recorded time, and must find all those that it owes.
     is_caught_up = schedule.catchup is Catchup.ALL and not schedule.paused
     selected = [due for due in times if not (is_caught_up and due > anchor)]
-    arguments = [socket.name, "--from", start]
+    arguments = [stored.name, "--from", start]
     if end:
         arguments += ["--to", end]
     command = f"flowctl schedule backfill {shlex.join(arguments)}"
 
     def work() -> tuple[Backfill, Entry | None]:
-        missing = _without_runs(control, socket, schedule, selected)
+        missing = _without_runs(control, stored, selected)
         local = [due.astimezone(zone_of(schedule)) for due in missing]
-        backfill = Backfill(
-            socket, local, len(times) - len(missing), _count_forgotten(control, socket, missing)
-        )
+        forgotten = _count_forgotten(control, stored, missing)
+        backfill = Backfill(socket, stored, local, len(times) - len(missing), forgotten)
         if not missing:
             return backfill, None
-        store.scheduling.backfill(socket.queue, missing)
+        store.scheduling.backfill(stored.fire_name, missing)
         entry = change_log.entry_of(control, "backfill", command, socket.network)
         objects = f"socket/{socket.name}", f"processor/{socket.processor}"
         return backfill, replace(entry, objects=objects, result=backfill.sentence)
@@ -140,7 +138,7 @@ def _due_times(
 
 
 def _without_runs(
-    control: Control, socket: Socket, schedule: Schedule, times: Sequence[datetime]
+    control: Control, stored: StoredSchedule, times: Sequence[datetime]
 ) -> list[datetime]:
     """Return the due times that have no run.
 
@@ -148,9 +146,9 @@ def _without_runs(
     """
     if not times:
         return []
-    margin = timedelta(seconds=schedule.every) / 2
+    margin = timedelta(seconds=stored.schedule.every) / 2
     covered = control.store.scheduling.covered_times(
-        socket.queue, times[0] - margin, times[-1] + margin
+        stored.fire_name, times[0] - margin, times[-1] + margin
     )
 
     def has_run(due: datetime) -> bool:
@@ -160,10 +158,12 @@ def _without_runs(
     return [due for due in times if not has_run(due)]
 
 
-def _count_forgotten(control: Control, socket: Socket, times: Sequence[datetime]) -> int:
+def _count_forgotten(control: Control, stored: StoredSchedule, times: Sequence[datetime]) -> int:
     """Return how many of these ascending due times retention may have deleted a run of."""
-    remembered = control.store.scheduling.remembered_since(socket.queue)
+    remembered = control.store.scheduling.remembered_since(stored.fire_name)
     if remembered is None:
         return 0
+    if stored.key:
+        return bisect_left(times, remembered)
     kept = timedelta(seconds=retention.kept_seconds(control, "samples"))
     return bisect_left(times, min(remembered, control.clock.now() - kept))

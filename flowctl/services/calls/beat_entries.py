@@ -38,7 +38,7 @@ def with_entries(control: Control, rows: Sequence[ScheduleRow]) -> Iterator[Sche
     """Yield the rows, and after the check of beat the entries that it has last seen."""
     for row in rows:
         yield row
-        if processor_of(row.name) == BEAT_PROCESSOR:
+        if processor_of(row.name) == BEAT_PROCESSOR and not row.key:
             yield from (_row(row, entry) for entry in _entries(control, row.network))
 
 

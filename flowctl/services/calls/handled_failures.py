@@ -93,7 +93,9 @@ def letters_warning(
 ) -> str:
     """Return the same for dead letters: those whose IDs begin so, the first `limit`, or all."""
     if not (
-        _error_plugs(control, network_of(dead)) or overlapping_retries.exclusive_schedules(control)
+        _error_plugs(control, network_of(dead))
+        or overlapping_retries.exclusive_schedules(control)
+        or control.store.schedules.sockets()
     ):
         return ""
     letters = queues.all_messages(control, dead, 0 if ids else limit)

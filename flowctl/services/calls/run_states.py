@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -79,6 +80,21 @@ def with_continuations(control: Control, state: RunState) -> list[Run]:
 
 def holding_schedule(control: Control, socket: QueueName, newest: int = 0) -> list[RunState]:
     """Return the runs with which a schedule's next one would overlap: of its `newest`, or all."""
+    return holding_schedules(control, [socket], newest).get(socket, [])
+
+
+def holding_schedules(
+    control: Control, names: Collection[QueueName], newest: int = 0
+) -> dict[QueueName, list[RunState]]:
+    """Return the same for schedules by their `fire_name`; a free schedule is omitted."""
+    if not names:
+        return {}
     runs = control.store.traffic.runs
-    states = runs.states(runs.open_scheduled(socket, newest))
-    return [state for state in states.values() if state.holds_schedule]
+    candidates = runs.open_of_schedules(names, newest)
+    states = runs.states([run_id for run_ids in candidates.values() for run_id in run_ids])
+    held = {run_id for run_id, state in states.items() if state.holds_schedule}
+    holding = {
+        name: [states[run_id] for run_id in run_ids if run_id in held]
+        for name, run_ids in candidates.items()
+    }
+    return {name: found for name, found in holding.items() if found}

@@ -1,4 +1,8 @@
-"""Schedules of sockets."""
+"""The commands for schedules.
+
+An address such as `report` names the schedule that a task declares, and `report:KEY` one of its
+run-time schedules.
+"""
 
 from __future__ import annotations
 
@@ -8,64 +12,115 @@ from datetime import datetime
 
 from msgspec.structs import replace
 
-from flowctl.errors import InvalidInput, NotFound
-from flowctl.model.addresses import address_of_queue
+from flowctl.errors import Denied, InvalidInput, NotFound
+from flowctl.model.addresses import (
+    QueueName,
+    address_of,
+    address_of_queue,
+    socket_of,
+    split_name,
+)
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.messages import SendOptions
+from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.ids import CallId
-from flowctl.model.networks.flow import Processor, Socket
+from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
+from flowctl.model.networks.stored_schedules import (
+    ALL_KEYS,
+    ScheduleFilter,
+    StoredSchedule,
+    id_in,
+)
 from flowctl.model.summaries import ScheduleRow
-from flowctl.planning import socket_state
-from flowctl.planning.schedule import due_text, next_due
+from flowctl.planning.schedule import due_text
 from flowctl.portable.celery.names import BEAT_PROCESSOR
-from flowctl.services.calls import calls
-from flowctl.services.cluster import fleet
+from flowctl.services.calls import calls, keyed_schedules, schedule_list
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.object_names import scope
 
+PAGE_SIZE = 100
+_ALL = ScheduleFilter()
 
-def list_schedules(control: Control, network: str = "") -> list[ScheduleRow]:
-    """Return the schedules with their last and next calls."""
-    flows = control.store.flows
+
+def list_schedules(
+    control: Control, only: ScheduleFilter = _ALL, page: int = 1, size: int = PAGE_SIZE
+) -> list[ScheduleRow]:
+    """Return a page of run-time schedules; the first page begins with the declared schedules."""
+    has_declared = page == 1 and not only.tags
+    declared = schedule_list.declared(control, only.network) if has_declared else []
+    chosen = [stored for stored in declared if only.socket in ("", stored.socket)]
+    keyed = keyed_schedules.find(control, only, size, (page - 1) * size)
+    return schedule_list.rows_of(control, [*chosen, *keyed])
+
+
+def has_key(address: str) -> bool:
+    """Return whether an address names run-time schedules; `report:*` names all of a task."""
+    task, colon, _ = address.partition(":")
+    return bool(colon) and BEAT_PROCESSOR not in task
+
+
+def filter_of(control: Control, network: str, socket: str, tags: Sequence[str]) -> ScheduleFilter:
+    """Return the filter of a listing; `socket` is empty, or a name such as `tasks.report`."""
     chosen = scope(control, network)
-    processors = {
-        (processor.network, processor.name): processor for processor in flows.processors(chosen)
-    }
-    return [
-        _row(control, processor, socket, schedule)
-        for socket in flows.sockets(chosen)
-        if (schedule := socket.spec.schedule) is not None
-        if (processor := processors.get((socket.network, socket.processor))) is not None
-    ]
+    queue = _queue_of(control, address_of(chosen, socket) if chosen else socket) if socket else ""
+    return ScheduleFilter(network=chosen, socket=queue, tags=tuple(tags))
 
 
-def _row(control: Control, processor: Processor, socket: Socket, schedule: Schedule) -> ScheduleRow:
-    now = control.clock.now()
-    last = control.store.scheduling.last_fire(socket.queue)
-    anchor = max(last, socket.timed_at) if last else socket.timed_at
-    suspension = _describe_suspension(processor, socket.name)
-    fires = not (suspension or schedule.paused)
-    due = next_due(schedule, anchor, since=max(anchor, now)) if fires else None
-    if fires and due is None:
-        due = next_due(schedule, anchor)  # its last time has passed, but was not processed
-    missed = next_due(schedule, anchor) if fires else None
-    if missed and missed <= now and not fleet.leader(control):
-        due = missed
-    is_overdue = due is not None and due <= now
-    ran = control.store.scheduling.last_fire(socket.queue, called=True)
-    return ScheduleRow(socket.name, socket.network, schedule, ran, due, suspension, is_overdue)
+def select_keyed(control: Control, address: str) -> ScheduleFilter:
+    """Return the filter for `TASK:KEY` or `TASK:*`; the task may have been removed.
+
+    Raises:
+        NotFound: no schedule matches.
+    """
+    task, _, key = address.partition(":")
+    keyed_schedules.check_key("all" if key == ALL_KEYS else key)
+    queue = _queue_of(control, task)
+    only = ScheduleFilter(socket=queue, key="" if key == ALL_KEYS else key)
+    if not control.store.schedules.find(only, 1, with_payload=False):
+        raise NotFound("schedule", address, remedy="flowctl ls schedules")
+    return only
 
 
-def _describe_suspension(processor: Processor, socket: str) -> str:
-    """Return why no schedule calls a socket now; empty if one may."""
-    obstacle = socket_state.main_obstacle(processor, socket, among=socket_state.SUSPENSIONS)
-    if obstacle is None:
-        return ""
-    if obstacle.traits.is_in_status:
-        return f"{socket} is not called: processor {processor.name} is not running"
-    return f"{socket} is not called while it is {obstacle.label}; {obstacle.finding.remedy}"
+def _queue_of(control: Control, task: str) -> QueueName:
+    """Return the queue of a socket, or of a removed socket that has run-time schedules."""
+    try:
+        return sockets.find(control, task).queue
+    except NotFound:
+        network, name = split_name(task)
+        stranded = [
+            queue
+            for queue in control.store.schedules.sockets(scope(control, network))
+            if name in (socket_of(queue), socket_of(queue).partition(".")[2])
+        ]
+        if len(stranded) != 1:
+            raise
+        return stranded[0]
+
+
+def find_keyed(control: Control, address: str) -> StoredSchedule:
+    """Return the run-time schedule `TASK:KEY`.
+
+    Raises:
+        NotFound: there is none.
+        InvalidInput: the key is `*`.
+    """
+    only = select_keyed(control, address)
+    if not only.key:
+        raise InvalidInput(f"this needs one schedule, not {address}", remedy="give its key")
+    for stored in keyed_schedules.find(control, only):
+        return stored
+    raise NotFound("schedule", address)
+
+
+def find(control: Control, address: str) -> tuple[Socket, StoredSchedule]:
+    """Return a schedule with its socket; raises `NotFound` or `InvalidInput`."""
+    if not has_key(address):
+        socket = scheduled_socket(control, address)
+        return socket, schedule_list.declared_by(control, socket)
+    stored = find_keyed(control, address)
+    return sockets.find(control, address_of_queue(stored.socket)), stored
 
 
 def put(
@@ -85,8 +140,10 @@ def put(
             payload is not valid JSON.
         RecipeError: the schedule cannot be read.
     """
-    socket = sockets.find(control, address)
-    old = socket.spec.schedule
+    socket, keyed = (
+        find(control, address) if has_key(address) else (_socket(control, address), None)
+    )
+    old = keyed.schedule if keyed else socket.spec.schedule
     if old is None and times is None:
         raise InvalidInput(
             f"no times given for the schedule of {socket.name}",
@@ -104,12 +161,42 @@ def put(
         desired = replace(desired, catchup=catchup)
     if overlap is not None:
         desired = replace(desired, overlap=overlap)
-    _write(control, socket, desired)
-    return _present_row(control, socket)
+    if keyed:
+        _replace_keyed(control, socket, keyed, desired)
+    else:
+        _write(control, socket, desired)
+    return _present_row(control, address)
 
 
-def _present_row(control: Control, socket: Socket) -> ScheduleRow:
-    return next(row for row in list_schedules(control, socket.network) if row.name == socket.name)
+def _replace_keyed(control: Control, socket: Socket, old: StoredSchedule, new: Schedule) -> None:
+    from flowctl.services.calls import argument_checks  # its imports take time
+
+    payload = _arguments(new)
+    if new.payload != old.schedule.payload:
+        argument_checks.check(control, socket, [payload])
+    new = replace(new, payload=keyed_schedules.payload_text(payload))
+    keyed = keyed_schedules.NewSchedule(old.key, new, old.tags)
+    keyed_schedules.save(control, socket, keyed, keeps_pause=True)
+
+
+def _arguments(schedule: Schedule) -> Payload:
+    """Return the input of the calls of a run-time schedule."""
+    if not schedule.payload:
+        raise Denied(
+            "this account may not read the arguments of the schedule",
+            remedy="use an account whose payloads are not hidden",
+        )
+    if not schedule.payload.startswith("{"):
+        raise InvalidInput(
+            "the payload of a run-time schedule is an object with the arguments by name",
+            remedy="""write it as '{"tenant": "acme"}'""",
+        )
+    return Payload(body=schedule.payload.encode(), content_type=ARGUMENTS)
+
+
+def _present_row(control: Control, address: str) -> ScheduleRow:
+    stored = find_keyed(control, address) if has_key(address) else find(control, address)[1]
+    return schedule_list.rows_of(control, [stored])[0]
 
 
 def _with_offset(text: str) -> str:
@@ -139,10 +226,23 @@ def pause(control: Control, address: str, *, paused: bool = True) -> ScheduleRow
     Raises:
         InvalidInput: it has no schedule.
     """
-    socket = scheduled_socket(control, address)
-    assert socket.spec.schedule is not None
-    _write(control, socket, replace(socket.spec.schedule, paused=paused))
-    return _present_row(control, socket)
+    if has_key(address):
+        keyed = find_keyed(control, address)
+        keyed_schedules.pause(control, keyed.only, paused=paused)
+    else:
+        socket, declared = find(control, address)
+        _write(control, socket, replace(declared.schedule, paused=paused))
+    return _present_row(control, address)
+
+
+def pause_all(control: Control, address: str, *, paused: bool) -> int:
+    """Pause or resume the run-time schedules `TASK:*`, and return their number."""
+    return keyed_schedules.pause(control, select_keyed(control, address), paused=paused)
+
+
+def delete_all(control: Control, address: str) -> int:
+    """Delete the run-time schedules `TASK:*`, and return their number."""
+    return keyed_schedules.delete(control, select_keyed(control, address))
 
 
 def fire(control: Control, address: str) -> CallId:
@@ -153,11 +253,11 @@ def fire(control: Control, address: str) -> CallId:
     Raises:
         InvalidInput: it has no schedule.
     """
-    socket = scheduled_socket(control, address)
-    assert socket.spec.schedule is not None
-    payload = calls.json_payload(socket.spec.schedule.payload)
-    due = due_text(socket.spec.schedule, control.clock.now())
-    return calls.send(control, socket, [payload], SendOptions(due=due))[0]
+    socket, stored = find(control, address)
+    schedule = stored.schedule
+    payload = _arguments(schedule) if stored.key else calls.json_payload(schedule.payload)
+    options = SendOptions(due=due_text(schedule, control.clock.now()), tags=stored.tags)
+    return calls.send(control, socket, [payload], options)[0]
 
 
 def due_of(control: Control, call: Call) -> str:
@@ -171,6 +271,9 @@ def due_of(control: Control, call: Call) -> str:
             if not first.replays:
                 return ""
             call = control.store.traffic.calls.get(first.replays)
+        if schedule_id := id_in(fired.socket):
+            keyed = control.store.schedules.with_ids([schedule_id], with_payload=False)
+            return due_text(keyed[0].schedule if keyed else Schedule(), fired.due_at)
         socket = sockets.find(control, address_of_queue(fired.socket))
         return due_text(socket.spec.schedule or Schedule(), fired.due_at)
     return ""
@@ -193,24 +296,36 @@ def scheduled_socket(control: Control, address: str) -> Socket:
     Raises:
         InvalidInput: it has none, or the address names an entry of Celery's beat.
     """
+    socket = _socket(control, address)
+    if socket.spec.schedule is None:
+        keyed = control.store.schedules.find(
+            ScheduleFilter(socket=socket.queue), 1, with_payload=False
+        )
+        remedy = f"name a run-time schedule as {address}:KEY; " if keyed else ""
+        raise InvalidInput(f"{socket.name} has no schedule", remedy=f"{remedy}flowctl ls schedules")
+    return socket
+
+
+def _socket(control: Control, address: str) -> Socket:
     sender, _, entry = address.partition(":")
     if entry and BEAT_PROCESSOR in sender:
         raise InvalidInput(
             f'the entry "{entry}" belongs to the application',
             remedy=f"change it there; to pause all entries: flowctl schedule pause {sender}",
         )
-    socket = sockets.find(control, address)
-    if socket.spec.schedule is None:
-        raise InvalidInput(f"{socket.name} has no schedule", remedy="flowctl ls schedules")
-    return socket
+    return sockets.find(control, address)
 
 
 def take(control: Control, address: str) -> str:
-    """Delete the schedule of a socket, and return the name of the socket.
+    """Delete a schedule, and return its name.
 
     Raises:
         InvalidInput: it has no schedule.
     """
+    if has_key(address):
+        keyed = find_keyed(control, address)
+        keyed_schedules.delete(control, keyed.only)
+        return keyed.name
     socket = scheduled_socket(control, address)
     _write(control, socket, None)
     return socket.name

@@ -36,6 +36,7 @@ from flowctl.planning import socket_state
 from flowctl.recipe.changes.diff import Change, Changes
 from flowctl.recipe.changes.renames import moves, renames
 from flowctl.services.control import Control
+from flowctl.services.networks import affected_schedules
 from flowctl.services.queues import backlog, needed_steps, outdated_queues
 
 
@@ -59,6 +60,7 @@ def rule_warnings(control: Control, changes: Changes) -> Iterator[str]:
     yield from _join_warnings(control, changes)
     yield from _pause_warnings(control, changes)
     yield from _queue_limit_warnings(control, changes)
+    yield from affected_schedules.stranding_warnings(control, changes)
     with suppress(BrokerUnavailable):
         yield from _priority_warnings(control, changes)
 

@@ -29,7 +29,7 @@ from flowctl.portable.formats.failure_values import FAILURE_MARK
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.changes.renames import moves
 from flowctl.services.control import Control
-from flowctl.services.networks import waiting_values
+from flowctl.services.networks import affected_schedules, waiting_values
 from flowctl.services.networks.waiting_values import Indexes
 from flowctl.services.queues import backlog, needed_steps, stored_calls
 
@@ -55,13 +55,28 @@ def warnings(
     target: NetworkSpec,
     declared: Mapping[str, Sequence[Argument]],
 ) -> list[str]:
-    """Return a warning for each task that open runs will call with values that do not fit it.
+    """Return a warning for each task that open runs or schedules will call with unfit values.
 
     `declared` has the parameters that the tasks of `target` have, by socket.
     """
     changed = _changed(control, changes, declared)
     if not changed:
         return []
+    return [*_of_runs(control, target, changed), *_of_schedules(control, target, changed)]
+
+
+def _of_schedules(control: Control, target: NetworkSpec, changed: Parameters) -> Iterator[str]:
+    scheduled = changed.keys() & control.store.schedules.sockets(target.name)
+    for socket in control.store.flows.sockets(target.name) if scheduled else ():
+        if socket.queue in scheduled and (
+            warning := affected_schedules.misfit_warning(
+                control, socket.queue, changed[socket.queue], hides_input=socket.spec.hide_input
+            )
+        ):
+            yield warning
+
+
+def _of_runs(control: Control, target: NetworkSpec, changed: Parameters) -> list[str]:
     account = control.store.accounts.current()
     if account and account.hides_payloads:
         return _unchecked(control, changed)

@@ -8,7 +8,7 @@ then read all of it (`db/network_scope.py`).
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime
 from typing import NamedTuple
@@ -27,6 +27,7 @@ from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.calls.pointers import is_in_caught_part
 from flowctl.model.calls.runs import OF_OPEN_RECORD, OpenCalls, RunState, RunStatus, SentCall
 from flowctl.model.ids import CallId, RunId
+from flowctl.model.networks.stored_schedules import id_in
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls import run_rows
 from flowctl.state.calls.dropped import find_cancelled_scopes, runs_before
@@ -103,6 +104,15 @@ SELECT run_id FROM (
 ) AS candidate
 WHERE (SELECT 1 FROM queued_call WHERE run_id = candidate.run_id LIMIT 1) IS NOT NULL
 OR (SELECT 1 FROM call WHERE run_id = candidate.run_id AND {IS_OPEN_CALL} LIMIT 1) IS NOT NULL"""
+_OPEN_RUNS = f"""SELECT run_id, (SELECT socket FROM fire WHERE call_id = opened.run_id LIMIT 1)
+FROM (
+    SELECT run_id FROM (SELECT run_id FROM queued_call ORDER BY run_id LIMIT {{0}}) AS sent
+    UNION ALL SELECT run_id FROM (
+        SELECT run_id FROM call WHERE {IS_OPEN_CALL} ORDER BY status, at LIMIT {{0}}
+    ) AS recorded
+) AS opened"""
+_OPEN_CALLS_PER_SCHEDULE = 50
+"""To read so many open calls takes as long as to search the runs of one schedule."""
 _NO_LIMIT = 2**62
 FEW_OPEN_CALLS = 1000
 """Below this number, the open runs of a schedule are found from the open calls of all runs."""
@@ -232,6 +242,29 @@ class Runs(Repository):
         rows = look_up(self.database.unlimited, _OPEN_SCHEDULED, [parameters])
         of_previous_release = PreviousRuns(self.database).last_scheduled(socket)
         return [*dict.fromkeys([*(run_id for (run_id,) in rows), *of_previous_release])]
+
+    @snapshot
+    def open_of_schedules(
+        self, names: Collection[QueueName], newest: int = 0
+    ) -> dict[QueueName, list[RunId]]:
+        """Return `open_scheduled` for many schedules, for which the open calls are read once."""
+        most = len(names) * _OPEN_CALLS_PER_SCHEDULE
+        if most <= FEW_OPEN_CALLS:
+            return {name: self.open_scheduled(name, newest) for name in names}
+        database = self.database.unlimited
+        opened = look_up(database, _OPEN_RUNS, [(most,)])
+        if len(opened) >= most:
+            looks = [(name, newest or _NO_LIMIT, 0) for name in names]
+            run_ids = look_up(database, _OPEN_SCHEDULED, looks)
+            opened = look_up(
+                database, "SELECT call_id, socket FROM fire WHERE call_id = {0}", run_ids
+            )
+        previous = PreviousRuns(self.database)
+        found = {name: [] if id_in(name) else previous.last_scheduled(name) for name in names}
+        for run_id, name in dict.fromkeys(map(tuple, opened)):
+            if name in found:
+                found[name].append(run_id)
+        return found
 
     def expect(self, messages: Iterable[Outgoing]) -> None:
         """Count messages in their runs before they are published without the outbox."""

@@ -1264,6 +1264,35 @@ ACCOUNT_HOST = Declaration(
 
 # Schedules, measurements and the history
 
+_MAY_CHANGE_SCHEDULE = (
+    "key <> '' OR (SELECT flowctl_may('scheduler') OR flowctl_may('develop')"
+    " OR flowctl_may('administer'))"
+)
+"""Whoever may call a socket changes its run-time schedules, but not the declared one."""
+SCHEDULE = Declaration(
+    table=traffic_tables.ScheduleRow,
+    network=InFullName("socket"),
+    names={"socket": Name.FULL_SOCKET},
+    payloads=Payloads(("payload",)),
+    rights=Rights(
+        writes={
+            "send": _ALL,
+            "develop": "UPDATE (socket), DELETE",
+            "administer": "DELETE",
+            "scheduler": _ALL,
+        },
+        limits=dict.fromkeys(("INSERT", "UPDATE", "DELETE"), _MAY_CHANGE_SCHEDULE),
+        callers=Callers(
+            privileges=f"SELECT, {_ALL}",
+            rows=f"regexp_replace(socket, '[.]', '/') = ANY ({SOCKETS})",
+        ),
+    ),
+    renaming=ByCode("networks/name_changes.py", "The schedules of two sockets are never merged."),
+    deletion=Deletion.PURGED,
+    retention=_HAS_NO_AGE,
+    backup=Backup.RESTORED,
+)
+
 FIRE = Declaration(
     table=traffic_tables.FireRow,
     network=InFullName("socket"),

@@ -23,6 +23,7 @@ from flowctl.model.cluster.extensions import SchedulerExtensions
 from flowctl.model.cluster.journal import Difference, Shift
 from flowctl.model.cluster.requests import RequestKind
 from flowctl.model.networks.commit import Checkout
+from flowctl.model.networks.schedule import Catchup, Overlap
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.db.fields import BytesColumn, EnumColumn, JsonColumn, TextColumn, TimeColumn
 from flowctl.state.db.tables import Table
@@ -406,6 +407,27 @@ class CallStartRow(Table):
     recovered_at = TimeColumn(null=True)
 
 
+class ScheduleRow(Table):
+    """Schedules, with the position of the scheduler in each; see `fleet/schedules.py`."""
+
+    id = TextField(primary_key=True)
+    socket = TextField()
+    key = TextField()
+    cron = TextField()
+    every = DoubleField()
+    once_at = TextField()
+    timezone = TextField()
+    catchup = EnumColumn(Catchup)
+    overlap = EnumColumn(Overlap)
+    paused = BooleanField()
+    payload = TextField()
+    tags = TextField()
+    timed_at = TimeColumn()
+    handled_until = TimeColumn()
+    check_at = TimeColumn(null=True)
+    is_held = BooleanField()
+
+
 class FireRow(Table):
     """Handled due times of schedules; `call_id` is empty if one was skipped, or waits."""
 
@@ -415,6 +437,7 @@ class FireRow(Table):
     sent_at = TimeColumn(null=True)
     waiting_since = TimeColumn(null=True)
     backfill = BooleanField()
+    schedule_id = TextField(null=True)
 
     class Meta:
         primary_key = CompositeKey("socket", "due_at")

@@ -4,6 +4,9 @@ The term grows with each new holder of the lease.
 
 The table `fire` has a row for each due time of a schedule. With a `call_id`, the call was sent.
 Without one, the call waits if `waiting_since` is set, and was skipped otherwise.
+
+The due times of a run-time schedule have a `schedule_id`. There may be millions of them, so
+`expire` does not read them: a schedule deletes its old due times when it records new ones.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from typing import Any
+from zlib import crc32
 
 from peewee import SQL, fn
 
@@ -19,6 +23,7 @@ from flowctl.model.calls.messages import Outgoing
 from flowctl.model.cluster.extensions import SchedulerExtensions
 from flowctl.model.cluster.fleet import Lease
 from flowctl.model.cluster.reports import Fire, Sample
+from flowctl.model.networks.stored_schedules import id_in
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import chunks, insert_rows, look_up
@@ -40,11 +45,16 @@ from flowctl.state.db.traffic_tables import CallRow, FireRow, LeaseRow, SampleRo
 
 KEPT_RUNS = 1000
 """Due times of each socket that are kept at any age, so that a backfill knows what has run."""
+KEPT_RUNS_OF_KEY = 100
+"""The same for a run-time schedule, which also keeps all due times of the last day."""
+_TRIM_EVERY = 16
+"""A run-time schedule deletes its old due times at about one in so many new ones."""
+_IS_DECLARED = SQL("schedule_id IS NULL")
 _LEADER = LeaseRow.name == "leader"
 _WAITS = FireRow.waiting_since.is_null(is_null=False)
 _FIRE_COLUMNS = ("socket", "due_at", "call_id", "sent_at", "waiting_since", "backfill")
-_RECORD_FIRE = f"""INSERT INTO fire ({", ".join(_FIRE_COLUMNS)})
-VALUES ({", ".join("{0}" for _ in _FIRE_COLUMNS)}) ON CONFLICT (socket, due_at) DO UPDATE
+_RECORD_FIRE = f"""INSERT INTO fire ({", ".join(_FIRE_COLUMNS)}, schedule_id)
+VALUES ({", ".join("{0}" for _ in _FIRE_COLUMNS)}, {{0}}) ON CONFLICT (socket, due_at) DO UPDATE
 SET call_id = excluded.call_id, sent_at = excluded.sent_at, waiting_since = excluded.waiting_since
 WHERE fire.waiting_since IS NOT NULL"""
 
@@ -120,7 +130,9 @@ class Scheduling(Repository):
         """
         check_term(self.database, term)
         new = [(fire, outgoing) for fire, outgoing in fires if self._first(fire)]
-        put(self.database, [(fire.socket, outgoing) for fire, outgoing in new if outgoing])
+        put(self.database, [(outgoing.queue, outgoing) for _, outgoing in new if outgoing])
+        for name in {fire.socket for fire, _ in new if _is_time_to_trim(fire)}:
+            self._trim(name)
         return len(new)
 
     @writing
@@ -128,9 +140,11 @@ class Scheduling(Repository):
         """Let the scheduler run due times of a socket, including skipped or cancelled ones."""
         bump_revision(self.database)  # wakes the scheduler
         now = micros(self.database.clock.now())
-        rows = [(socket, micros(due), "", now, True) for due in due_times]
-        names = ("socket", "due_at", "call_id", "waiting_since", "backfill")
-        again = ", ".join(f"{name} = excluded.{name}" for name in names[2:])
+        # A client may work on the previous schema, which has no `schedule_id`.
+        owner = {"socket": socket} | ({"schedule_id": id_in(socket)} if id_in(socket) else {})
+        rows = [(*owner.values(), micros(due), "", now, True) for due in due_times]
+        names = (*owner, "due_at", "call_id", "waiting_since", "backfill")
+        again = ", ".join(f"{name} = excluded.{name}" for name in names[-3:])
         # The scheduler may have sent a due time since the caller read it.
         rule = (
             f"ON CONFLICT (socket, due_at) DO UPDATE SET {again} WHERE fire.call_id = '' OR EXISTS"
@@ -155,10 +169,10 @@ class Scheduling(Repository):
     @reading
     def remembered_since(self, socket: QueueName) -> datetime | None:
         """Return the oldest of the last `KEPT_RUNS` due times that ran; None if fewer have run."""
-        ran = FireRow.select(FireRow.due_at).where(FireRow.socket == socket, FireRow.call_id != "")
-        rows = self.database.rows(
-            ran.order_by(FireRow.due_at.desc()).offset(KEPT_RUNS - 1).limit(1)
-        )
+        kept = KEPT_RUNS_OF_KEY if id_in(socket) else KEPT_RUNS
+        ran = FireRow.socket == socket, FireRow.call_id != ""
+        newest = [FireRow.due_at.desc()]
+        rows = select(self.database, [FireRow.due_at], *ran, order=newest, limit=1, offset=kept - 1)
         return rows[0][0] if rows else None
 
     @reading
@@ -173,7 +187,7 @@ class Scheduling(Repository):
 
     @reading
     def schedules_of(self, run_ids: Sequence[str]) -> dict[str, QueueName]:
-        """Return the sockets whose schedules started some of these runs, by the run."""
+        """Return the `fire_name` of the schedules that started some of these runs, by the run."""
         query = "SELECT call_id, socket FROM fire WHERE call_id = {0}"
         return dict(look_up(self.database, query, [(run_id,) for run_id in run_ids]))
 
@@ -195,11 +209,20 @@ class Scheduling(Repository):
 
     @reading
     def last_fires(self) -> dict[str, datetime]:
-        """Return the latest handled due time of each socket."""
+        """Return the latest handled due time of each declared schedule."""
         latest = fn.MAX(FireRow.due_at).python_value(_maybe_moment)
-        return dict(
-            self.database.rows(FireRow.select(FireRow.socket, latest).group_by(FireRow.socket))
+        query = FireRow.select(FireRow.socket, latest).where(_IS_DECLARED)
+        return dict(self.database.rows(query.group_by(FireRow.socket)))
+
+    @reading
+    def last_runs(self, names: Sequence[str]) -> dict[str, datetime]:
+        """Return the latest due time that ran, for those of these schedules that have one."""
+        query = (
+            "SELECT socket, due_at FROM fire WHERE socket = {0} AND call_id <> ''"
+            " ORDER BY due_at DESC LIMIT 1"
         )
+        rows = look_up(self.database, query, [(name,) for name in names])
+        return {name: moment(due) for name, due in rows}
 
     @telemetry_writing
     def sample(self, samples: Sequence[Sample]) -> None:
@@ -246,11 +269,7 @@ class Scheduling(Repository):
     @writing
     def expire(self, before: datetime) -> int:
         """Delete older due times, except each socket's last `KEPT_RUNS`; return their number."""
-        is_old = (
-            FireRow.due_at < before,
-            FireRow.sent_at.is_null() | (FireRow.sent_at < before),
-            FireRow.waiting_since.is_null(),
-        )
+        is_old = _IS_DECLARED, *_is_old(before)
         later = FireRow.alias("later")
         newer = later.select(SQL("1")).where(
             later.socket == FireRow.socket, later.due_at > FireRow.due_at
@@ -258,23 +277,34 @@ class Scheduling(Repository):
         deleted = delete(self.database, FireRow, *is_old, FireRow.call_id == "", fn.EXISTS(newer))
         is_removed = FireRow.socket.not_in(SocketRow.select(SocketRow.queue))
         last_used = fn.COALESCE(FireRow.sent_at, FireRow.waiting_since, FireRow.due_at)
-        deleted += delete(self.database, FireRow, is_removed, last_used < micros(before))
-        ran = FireRow.select(FireRow.socket).where(FireRow.call_id != "")
+        deleted += delete(
+            self.database, FireRow, _IS_DECLARED, is_removed, last_used < micros(before)
+        )
+        ran = FireRow.select(FireRow.socket).where(_IS_DECLARED, FireRow.call_id != "")
         crowded = ran.group_by(FireRow.socket).having(fn.COUNT(SQL("*")) > KEPT_RUNS)
         for (socket,) in self.database.rows(crowded):
             older = FireRow.socket == socket, FireRow.due_at < self.remembered_since(socket)
             deleted += delete(self.database, FireRow, *is_old, *older)
         return deleted
 
+    def _trim(self, name: QueueName) -> None:
+        """Delete the due times that a run-time schedule need not remember."""
+        is_unneeded = FireRow.call_id == ""
+        if remembered := self.remembered_since(name):
+            is_unneeded |= FireRow.due_at < remembered
+        is_old = _is_old(self.database.clock.now() - timedelta(days=1))
+        delete(self.database, FireRow, FireRow.socket == name, *is_old, is_unneeded)
+
     def _first(self, fire: Fire) -> bool:
         """Record a due time; return False if it was recorded before and does not wait."""
         values = [getattr(FireRow, name).db_value(getattr(fire, name)) for name in _FIRE_COLUMNS]
         sql = _RECORD_FIRE.format(self.database.driver.parameter)
-        if not self.database.execute(sql, values).rowcount:
+        if not self.database.execute(sql, [*values, id_in(fire.socket) or None]).rowcount:
             return False
         if fire.missed:
             network, socket = split_queue(fire.socket)
-            record(self.database, "schedule", socket, "missed", fire.missed, network)
+            name = fire.subject or socket
+            record(self.database, "schedule", name, "missed", fire.missed, network)
         return True
 
     def _lease(self, *, locked: bool = False) -> Lease | None:
@@ -289,6 +319,19 @@ class Scheduling(Repository):
         if new:
             record(self.database, "scheduler", holder, "leads", f"term {term}")
         return lease
+
+
+def _is_old(before: datetime) -> tuple[Any, ...]:
+    return (
+        FireRow.due_at < before,
+        FireRow.sent_at.is_null() | (FireRow.sent_at < before),
+        FireRow.waiting_since.is_null(),
+    )
+
+
+def _is_time_to_trim(fire: Fire) -> bool:
+    name = f"{fire.socket} {fire.due_at}"
+    return bool(id_in(fire.socket)) and crc32(name.encode()) % _TRIM_EVERY == 0
 
 
 def _maybe_moment(value: Any) -> datetime | None:

@@ -30,7 +30,7 @@ from flowctl.recipe.changes.renames import meeting_plugs, moves, renamed_gathers
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import count, delete, exactly, insert_many, select, update
 from flowctl.state.db.tables import SocketIdentityRow, SocketRow
-from flowctl.state.db.traffic_tables import CallRow, FireRow, SlotRow, StreamValueRow
+from flowctl.state.db.traffic_tables import CallRow, FireRow, ScheduleRow, SlotRow, StreamValueRow
 from flowctl.state.networks import (
     deleted_networks,
     flow_queries,
@@ -82,6 +82,8 @@ def _prepare(database: Database, changes: Changes, *, is_restored: bool) -> None
         _protect_joins(database, changes)
     if changes.of("network", "add") and not is_restored:
         name_changes.forget_former_values(database, queue_prefix(changes.network))
+        is_left = name_changes.is_covered(ScheduleRow.socket, queue_prefix(changes.network))
+        delete(database, ScheduleRow, is_left)
         deleted_networks.close_records(database, changes.network)
 
 

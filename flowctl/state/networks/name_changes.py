@@ -50,6 +50,7 @@ from flowctl.state.db.traffic_tables import (
     HeldCallRow,
     OutboxRow,
     QueuedCallRow,
+    ScheduleRow,
     SlotRow,
     TimerRow,
     TrashRow,
@@ -85,8 +86,8 @@ def socket_names(database: Database, network: str) -> SocketNames:
 def rename(database: Database, old: QueueName, new: QueueName, *, merges: bool = False) -> None:
     """Record the new name of a queue, or of all that begin with a name and a dot.
 
-    Waiting work follows. A removed object may have left due times and used values of joins under
-    the new name. These are deleted, unless the queue `merges` into one that exists.
+    Waiting work follows. A removed object may have left schedules, due times and used values of
+    joins under the new name. These are deleted, unless the queue `merges` into one that exists.
     """
     network = network_of(new)
     former_network = network_of(old)
@@ -97,8 +98,9 @@ def rename(database: Database, old: QueueName, new: QueueName, *, merges: bool =
     _write(database, network, old, new, keeps_keys=True)
     if not merges:
         forget_former_values(database, new)
-        delete(database, FireRow, is_covered(FireRow.socket, new))
-        rename_in(database, FireRow.socket, old, new)
+        for table in (ScheduleRow, FireRow):
+            delete(database, table, is_covered(table.socket, new))
+            rename_in(database, table.socket, old, new)
     _rename_waiting(database, old, new, is_network=network != former_network)
     if is_prefix(old):
         record(database, "queue", old, _RENAMING, new, network)

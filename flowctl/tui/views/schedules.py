@@ -57,7 +57,7 @@ def _set_overlap(control: Control, target: Target, argument: str) -> str:
     if argument not in tuple(Overlap):
         raise InvalidInput(f'invalid overlap "{argument}"', remedy=f"use {', '.join(Overlap)}")
     row = schedules.put(control, target.address, None, overlap=Overlap(argument))
-    return f"{row.name}: overlap {argument}"
+    return f"{row.full_name}: overlap {argument}"
 
 
 def _overlap_arguments(target: Target, argument: str) -> list[str]:

@@ -88,7 +88,8 @@ class SchedulerProcess(Process):
         return min(until_due, 0.0 if self._decided.run() else _TIMERS_INTERVAL)
 
     def _fire_schedules(self) -> float:
-        if not any(socket.spec.schedule for socket in self._flows.fresh().sockets):
+        is_declared = any(socket.spec.schedule for socket in self._flows.fresh().sockets)
+        if not (is_declared or self._has_row("schedule")):
             return inf
         self._cron.fire(self._control.clock.now())
         return self._cron.rest(self._control.clock.now())

@@ -56,7 +56,7 @@ def test_new_leader_continues_from_the_previous_position(control, clock, declare
     clock.pass_(900)
     successor = Cron(control, FlowCache(control), term)
     assert successor.fire(clock.now()) == 3
-    assert cron.fire(clock.now()) == 3
+    assert cron.fire(clock.now()) == 0
     assert count_waiting(control) == 4
 
 
@@ -204,7 +204,7 @@ def test_outage_of_the_broker_loses_no_firing(control, clock, declare, cron):
     with pytest.raises(BrokerUnavailable):
         cron.fire(clock.now())
     assert len(control.store.traffic.outbox.list_unsent(clock.now() + timedelta(days=1), 10)) == 1
-    assert cron.fire(clock.now()) == 1
+    assert cron.fire(clock.now()) == 0
     assert len(control.store.traffic.outbox.list_unsent(clock.now() + timedelta(days=1), 10)) == 1
 
 
@@ -213,9 +213,11 @@ def _nobody():
 
 
 def test_a_deposed_leader_fires_nothing(control, clock, declare, term):
-    stale = Cron(control, FlowCache(control), term - 1)
+    stale = Cron(control, FlowCache(control), term)
     declare(parse={"sockets": tick(every=10)})
     stale.fire(clock.now())
+    control.store.scheduling.yield_("test", term)
+    assert control.store.scheduling.acquire("next", 1e6)
     clock.pass_(10)
     with pytest.raises(Conflict):
         stale.fire(clock.now())

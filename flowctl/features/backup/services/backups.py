@@ -39,6 +39,7 @@ from flowctl.model.addresses import QueueName, replaced_queue
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.cluster.backups import MANUAL, BackupRecord
+from flowctl.model.networks.stored_schedules import ScheduleFilter
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control, current_user
 from flowctl.services.queues import backlog, queues
@@ -302,7 +303,8 @@ def describe_repeated_work(control: Control, loaded: Loaded) -> str:
     schedules = [socket.spec.schedule for socket in control.store.flows.sockets()]
     counts = {
         "message": message_count(loaded.rows),
-        "schedule": sum(not schedule.paused for schedule in schedules if schedule),
+        "schedule": sum(not schedule.paused for schedule in schedules if schedule)
+        + control.store.schedules.count(ScheduleFilter()),
     }
     work = " and ".join(plural(count, noun) for noun, count in counts.items() if count)
     if not work:

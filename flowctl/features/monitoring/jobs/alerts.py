@@ -31,7 +31,7 @@ from flowctl.features.monitoring.jobs.stats import agent_values
 from flowctl.features.monitoring.rules import backup_findings
 from flowctl.features.monitoring.services import certificates, checks, task_failures
 from flowctl.features.monitoring.services.certificates import Certificate
-from flowctl.model.addresses import QueueName, is_dead, network_of
+from flowctl.model.addresses import QueueName, is_dead, network_of, split_queue
 from flowctl.model.cluster.alerts import METRICS, Alert, Rule
 from flowctl.model.cluster.backups import NIGHTLY, BackupRecord
 from flowctl.model.cluster.extensions import SchedulerExtensions
@@ -64,6 +64,8 @@ _TIMED_HERE = frozenset({"growing", "failing", "blocked"})
 _NOTICED_WITHIN = 15.0
 """Seconds in which a new leader notices such a condition."""
 _GONE = (AgentStatus.SUSPECT, AgentStatus.LOST)
+_MOST_OVERDUE = 100
+"""The due schedules that one pass reads."""
 _JUST_NOW = timedelta(minutes=2)
 
 
@@ -272,12 +274,16 @@ class AlertMonitor:
             if socket_state.should_run(processor, socket.name)
         ]
         fires = self._control.store.scheduling.last_fires() if due else {}
-        return {
-            ("schedule", socket.network, socket.name, "late"): seconds_overdue(
-                socket, fires.get(socket.queue), now
-            )
-            for socket in due
+        late = {
+            socket.queue: seconds_overdue(socket, fires.get(socket.queue), now) for socket in due
         }
+        # A socket has one reading for all its schedules: that of the one that is due longest.
+        schedules = self._control.store.schedules
+        for stored in schedules.due(now, _MOST_OVERDUE, with_payload=False):
+            if stored.key and stored.check_at and stored.socket not in model.held:
+                seconds = (now - stored.check_at).total_seconds()
+                late[stored.socket] = max(late.get(stored.socket) or 0.0, seconds)
+        return {("schedule", *split_queue(queue), "late"): late[queue] for queue in late}
 
 
 def _can_work(snapshot: Snapshot) -> bool:

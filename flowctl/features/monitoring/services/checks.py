@@ -31,18 +31,23 @@ from flowctl.features.monitoring.rules import (
     server_findings,
     stalls,
 )
-from flowctl.features.monitoring.services import task_failures, usual_durations
+from flowctl.features.monitoring.services import (
+    keyed_schedule_checks,
+    task_failures,
+    usual_durations,
+)
 from flowctl.features.monitoring.services.flow_graphs import group_by
 from flowctl.features.monitoring.services.task_failures import Failures, Task
 from flowctl.model.addresses import (
     QueueName,
     SocketName,
+    network_of,
     processor_of,
     socket_of,
     socket_queue,
     split_queue,
 )
-from flowctl.model.calls.calls import Call
+from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.failing_tasks import TaskFailures
 from flowctl.model.calls.joining import IncompleteJoins
 from flowctl.model.calls.runs import RunState, RunStatus
@@ -337,21 +342,31 @@ def refused_deliveries(control: Control, network: str) -> list[Finding]:
     )
 
 
-def _schedules(observation: Observation) -> Iterator[Finding]:
-    """Yield the times of a calendar that the default of `catchup` has recently left out."""
-    store = observation.control.store
-    since = observation.control.clock.now() - _RECENT_SKIP
-    events = store.events.list(
+def _recent_skips(observation: Observation) -> list[Event]:
+    return observation.control.store.events.list(
         "schedule",
         network=observation.network,
         action="missed",
-        since=since,
+        since=observation.control.clock.now() - _RECENT_SKIP,
         newest=True,
         limit=_MOST_SKIPS,
     )
+
+
+def _schedules(observation: Observation) -> Iterator[Finding]:
+    """Yield stranded schedules, and the times that the default of `catchup` has just left out."""
+    store = observation.control.store
+    yield from keyed_schedule_checks.stranded(observation.control, observation.network)
+    events = _recent_skips(observation)
+    for stored in keyed_schedule_checks.skipping(observation.control, events):
+        if not stored.schedule.paused:
+            yield from _held_schedule(
+                observation.control, stored.socket, stored.fire_name, stored.name
+            )
     skips = [event for event in events if f"catchup: {Catchup.ONCE}" in event.note]
     if not skips:
         return
+    yield from keyed_schedule_checks.missed(skips)
     for socket in store.flows.sockets(observation.network):
         if not (socket.spec.schedule and socket.spec.schedule.cron):
             continue
@@ -378,18 +393,24 @@ def _held_schedules(observation: Observation) -> Iterator[Finding]:
             if schedule is None or schedule.paused or schedule.overlap is Overlap.ALLOW:
                 continue
             queue = socket_queue(processor.network, processor.name, socket.name)
-            if run := _find_holding_run(control, queue):
-                yield Finding(
-                    "schedules",
-                    Severity.NOTICE,
-                    f"schedule {socket_of(queue)} is held by run {run.id}",
-                    f"flowctl trace {run.id}; to end it: flowctl cancel --run {run.id}",
-                    details=f": {run.reason}",
-                    kind="socket",
-                    name=socket_of(queue),
-                    network=processor.network,
-                    processor=processor.name,
-                )
+            yield from _held_schedule(control, queue, queue, socket_of(queue))
+
+
+def _held_schedule(
+    control: Control, queue: QueueName, fire_name: QueueName, name: str
+) -> Iterator[Finding]:
+    if run := _find_holding_run(control, fire_name):
+        yield Finding(
+            "schedules",
+            Severity.NOTICE,
+            f"schedule {name} is held by run {run.id}",
+            f"flowctl trace {run.id}; to end it: flowctl cancel --run {run.id}",
+            details=f": {run.reason}",
+            kind="socket",
+            name=socket_of(queue),
+            network=network_of(queue),
+            processor=processor_of(socket_of(queue)),
+        )
 
 
 def _find_holding_run(control: Control, queue: QueueName) -> RunState | None:

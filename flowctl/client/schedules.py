@@ -1,0 +1,185 @@
+"""Saves, lists, pauses and deletes the run-time schedules of an `App`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager, suppress
+from datetime import datetime
+from functools import partial
+from typing import Any, TypeVar
+
+from flowctl.client.session import ClientSession
+from flowctl.client.threads import in_thread
+from flowctl.client.values import arguments, value_of
+from flowctl.errors import InvalidArguments, InvalidInput
+from flowctl.model.addresses import name_in_prefix, queue_prefix, socket_of
+from flowctl.model.calls.values import Value
+from flowctl.model.networks.flow import Socket
+from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
+from flowctl.model.networks.stored_schedules import ScheduleFilter, StoredSchedule
+from flowctl.planning.schedule import next_due, zone_of
+from flowctl.portable.converters.scalar_types import Mismatch
+from flowctl.portable.tasks.app import App, Task
+from flowctl.portable.tasks.durations import to_seconds
+from flowctl.portable.tasks.schedules import ScheduleSummary, UnsavedSchedule
+from flowctl.portable.tasks.tags import to_tags
+from flowctl.services.calls import keyed_schedules
+from flowctl.services.control import Control
+
+T = TypeVar("T")
+Choice = TypeVar("Choice", Catchup, Overlap)
+Opening = Callable[[], AbstractContextManager[tuple[Control, str, Socket | None]]]
+"""Gives the cluster, the network, and the socket of the task if there is one, for one operation."""
+
+
+class ScheduleClient:
+    """The operations for one app or task; `Schedules` and `UnsavedSchedule` describe them."""
+
+    def __init__(self, app: App, opening: Opening) -> None:
+        self._app = app
+        self._opening = opening
+
+    def save(
+        self, unsaved: UnsavedSchedule[...], args: tuple[Any, ...], kwargs: dict[str, Any]
+    ) -> ScheduleSummary:
+        """Create or replace a schedule."""
+        options = unsaved.options
+        schedule = _schedule_of(options, _payload(unsaved.task, args, kwargs))
+        tags = _tags(options["tags"])
+        with self._opening() as (control, _, socket):
+            assert socket is not None
+            new = keyed_schedules.NewSchedule(unsaved.key, schedule, tags)
+            saved = keyed_schedules.save(
+                control, socket, new, keeps_pause=options["paused"] is None
+            )
+            return self._summary(saved, control.clock.now())
+
+    def find(self, key: str | None, tags: object) -> list[ScheduleSummary]:
+        """Return the selected schedules."""
+        with self._opening() as (control, network, socket):
+            found = keyed_schedules.find(control, _filter(network, socket, key, tags))
+            now = control.clock.now()
+        return [self._summary(stored, now) for stored in found]
+
+    def pause(self, key: str | None, tags: object) -> int:
+        """Pause the selected schedules."""
+        return self._change(partial(keyed_schedules.pause, paused=True), key, tags)
+
+    def resume(self, key: str | None, tags: object) -> int:
+        """Resume the selected schedules."""
+        return self._change(partial(keyed_schedules.pause, paused=False), key, tags)
+
+    def delete(self, key: str | None, tags: object) -> int:
+        """Delete the selected schedules."""
+        return self._change(keyed_schedules.delete, key, tags)
+
+    async def run_async(self, operation: Callable[..., T], /, *args: Any, **kwargs: Any) -> T:
+        """Run an operation in a thread."""
+        return await in_thread(partial(operation, *args, **kwargs))
+
+    def _change(
+        self, change: Callable[[Control, ScheduleFilter], int], key: str | None, tags: object
+    ) -> int:
+        with self._opening() as (control, network, socket):
+            only = _filter(network, socket, key, tags)
+            if not (only.key or only.tags):
+                raise InvalidInput("no schedule is selected: give a key or tags")
+            return change(control, only)
+
+    def _summary(self, stored: StoredSchedule, now: datetime) -> ScheduleSummary:
+        schedule = stored.schedule
+        socket = socket_of(stored.socket)
+        due = None
+        if not schedule.paused:
+            due = next_due(schedule, stored.handled_until, since=max(stored.handled_until, now))
+        return ScheduleSummary(
+            task=socket.partition(".")[2],
+            key=stored.key,
+            arguments=_arguments_in(schedule.payload, self._app.tasks.get(socket)),
+            tags=stored.tags,
+            cron=schedule.cron or None,
+            every=schedule.every or None,
+            at=datetime.fromisoformat(schedule.at) if schedule.at else None,
+            timezone=schedule.timezone,
+            catchup=schedule.catchup.value,
+            overlap=schedule.overlap.value,
+            paused=schedule.paused,
+            next_at=due and due.astimezone(zone_of(schedule)),
+        )
+
+
+def present_network(session: ClientSession) -> str:
+    """Return the name that the network of a session has now; raises `NotFound`."""
+    store = session.control.store
+    prefix = store.renaming.history().present(queue_prefix(session.settings.network))
+    return store.flows.network(name_in_prefix(prefix)).name
+
+
+def _payload(task: Task[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> str:
+    try:
+        return keyed_schedules.payload_text(arguments(task.signature.dump(args, kwargs)))
+    except (Mismatch, TypeError) as error:
+        raise InvalidArguments(f"{task.name}(): {error}") from None
+
+
+def _arguments_in(payload: str, task: Task[..., Any] | None) -> Mapping[str, Any] | None:
+    if not payload:
+        return None
+    body = Value(payload.encode())
+    converters = task.signature.converters if task else {}
+    with suppress(Mismatch, KeyError):
+        values = value_of(body, keeps_marks=True)
+        return {name: converters[name].load(value) for name, value in values.items()}
+    return dict(value_of(body))
+
+
+def _schedule_of(options: Mapping[str, Any], payload: str) -> Schedule:
+    """Return the schedule for the options of `Task.schedule`, whose types are checked here."""
+    if sum(options[name] is not None for name in ("cron", "every", "at")) != 1:
+        raise InvalidInput("a schedule needs exactly one of `cron`, `every` and `at`")
+    at = options["at"].isoformat() if isinstance(options["at"], datetime) else options["at"]
+    texts = {"cron": options["cron"], "at": at, "timezone": options["timezone"]}
+    for name, text in texts.items():
+        if text is not None and not (isinstance(text, str) and text):
+            raise InvalidInput(f"invalid `{name}`: expected a text, got {text!r:.40}")
+    if not isinstance(options["paused"], bool | None):
+        raise InvalidInput(f"invalid `paused`: expected a bool, got {options['paused']!r:.40}")
+    return Schedule(
+        **{name: text for name, text in texts.items() if text},
+        every=0.0 if options["every"] is None else _interval(options["every"]),
+        catchup=_choice(Catchup, options["catchup"]),
+        overlap=_choice(Overlap, options["overlap"]),
+        paused=bool(options["paused"]),
+        payload=payload,
+    )
+
+
+def _interval(value: object) -> float:
+    if isinstance(value, datetime | bool):
+        raise InvalidInput(f"invalid `every`: expected a duration, got {value}")
+    try:
+        return to_seconds(value, "`every`")
+    except ValueError as error:
+        raise InvalidInput(str(error)) from None
+
+
+def _choice(choices: type[Choice], value: Any) -> Choice:
+    try:
+        return choices(value)
+    except ValueError:
+        name = choices.__name__.lower()
+        raise InvalidInput(f"invalid `{name}` {value!r:.40}: use {', '.join(choices)}") from None
+
+
+def _tags(given: Any) -> tuple[str, ...]:
+    try:
+        return to_tags(list(given) if isinstance(given, set | frozenset) else given)
+    except ValueError as error:
+        raise InvalidInput(str(error)) from None
+
+
+def _filter(network: str, socket: Socket | None, key: str | None, tags: object) -> ScheduleFilter:
+    if key is not None:
+        keyed_schedules.check_key(key)
+    queue = socket.queue if socket else ""
+    return ScheduleFilter(network=network, socket=queue, key=key or "", tags=_tags(tags))

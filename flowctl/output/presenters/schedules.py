@@ -1,0 +1,65 @@
+"""The listing of schedules, and the details of one."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from itertools import count
+
+from msgspec.structs import replace
+
+from flowctl.model.networks.stored_schedules import ScheduleFilter
+from flowctl.model.summaries import ScheduleRow
+from flowctl.output.presenters import kinds
+from flowctl.output.presenters.selection import Page, Selection
+from flowctl.output.render.basics.table import Sheet, Table
+from flowctl.output.render.networks import schedules as schedule_views
+from flowctl.services.calls import beat_entries, keyed_schedules, schedule_list, schedules
+from flowctl.services.control import Control
+
+_WHOLE_PAGE_SIZE = 5_000
+
+
+def _filter(control: Control, selection: Selection) -> ScheduleFilter:
+    calls = selection.calls
+    return schedules.filter_of(
+        control, calls.network or selection.network, calls.socket, calls.tags
+    )
+
+
+def _table(control: Control, rows: Sequence[ScheduleRow]) -> Table:
+    return schedule_views.schedules(beat_entries.with_entries(control, rows), control.clock.now())
+
+
+def _list_schedules(control: Control, selection: Selection) -> Table:
+    only = _filter(control, selection)
+    found = schedules.list_schedules(control, only, selection.page)
+    table = _table(control, found)
+    shown = sum(bool(row.key) for row in found)
+    if selection.page == 1 and shown < schedules.PAGE_SIZE:
+        return table
+    footer = (
+        f"{shown} of {keyed_schedules.count(control, only):,} run-time schedules; "
+        "for others: flowctl ls schedules --task, --tag or --page"
+    )
+    return replace(table, footer=footer)
+
+
+def _all_schedules(control: Control, selection: Selection) -> Iterator[Table]:
+    only = _filter(control, selection)
+    for page in count(1):
+        found = schedules.list_schedules(control, only, page, _WHOLE_PAGE_SIZE)
+        if page > 1 and not found:
+            return
+        yield _table(control, found)
+
+
+def _describe_schedule(control: Control, name: str) -> Sheet:
+    """Return the details of a run-time schedule, or else those of the socket."""
+    if not schedules.has_key(name):
+        return kinds.sheet(control, "socket", name.partition(":")[0])
+    (row,) = schedule_list.rows_of(control, [schedules.find_keyed(control, name)])
+    return schedule_views.schedule_sheet(row, control.clock.now())
+
+
+PAGES = {"schedule": Page(_list_schedules, _describe_schedule, _all_schedules)}
+"""Read by `kinds.py`, which imports this module by its name."""

@@ -1,0 +1,75 @@
+"""Warns of a change that strands run-time schedules, or after which their arguments do not fit."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from flowctl.base.text.formatting import one_line, plural, printable
+from flowctl.errors import StateDenied
+from flowctl.model.addresses import QueueName, SocketName, address_of, socket_of
+from flowctl.model.calls.canvas import Step
+from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.networks.flow import Argument
+from flowctl.model.networks.stored_schedules import ALL_KEYS, ScheduleFilter
+from flowctl.recipe.changes.diff import Changes
+from flowctl.recipe.changes.renames import moves
+from flowctl.services.control import Control
+
+_PAGE = 1_000
+_REASON = 200
+"""Characters of the example in a warning."""
+
+
+def stranding_warnings(control: Control, changes: Changes) -> Iterator[str]:
+    """Yield a warning for each removed socket that has run-time schedules."""
+    removed = {change.name for change in changes.of("socket", "remove")} - moves(changes).keys()
+    if not removed:
+        return
+    for queue in control.store.schedules.sockets(changes.network):
+        if (name := socket_of(queue)) in removed:
+            count = control.store.schedules.count(ScheduleFilter(socket=queue))
+            yield (
+                f"{name} has {plural(count, 'run-time schedule')}, which will be stranded: none"
+                " fires until a task has that name again. If you have renamed the function, keep"
+                f' the name with @app.task(name="{name.partition(".")[2]}"). To delete them:'
+                f" flowctl schedule rm '{address_of(changes.network, name)}:{ALL_KEYS}'"
+            )
+
+
+def misfit_warning(
+    control: Control, queue: QueueName, parameters: Sequence[Argument], *, hides_input: bool
+) -> str:
+    """Return the warning for a socket with new parameters; empty if all its schedules fit."""
+    name = socket_of(queue)
+    count, example = 0, ""
+    try:
+        for key, reason in _misfits(control, queue, parameters):
+            count += 1
+            example = example or f"{key}: {'its inputs are hidden' if hides_input else reason}"
+    except StateDenied:
+        return (
+            f"the parameters of {name} change, and this account may not read whether the arguments"
+            " of its run-time schedules fit them"
+        )
+    if not count:
+        return ""
+    return (
+        f"{name} no longer fits the arguments of {plural(count, 'run-time schedule')}"
+        f" ({printable(one_line(example, _REASON))}); each of their calls fails as `schema`."
+        " Accept the former arguments until you have saved these schedules again"
+    )
+
+
+def _misfits(
+    control: Control, queue: QueueName, parameters: Sequence[Argument]
+) -> Iterator[tuple[str, str]]:
+    """Yield the key of each schedule whose arguments do not fit, with the reason."""
+    from flowctl.services.networks import waiting_values  # its imports take time
+
+    after = ""
+    while page := control.store.schedules.payloads(queue, after, _PAGE):
+        for key, payload in page:
+            step = Step(socket=SocketName(""), args=payload, content_type=ARGUMENTS)
+            if reason := waiting_values.bound_misfit(step, parameters):
+                yield key, reason
+        after = page[-1][0]

@@ -1,0 +1,219 @@
+"""The scheduler fires run-time schedules on both databases, and commands and changes know them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from datetime import timedelta
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from flowctl.base.config.settings import load
+from flowctl.errors import NotFound
+from flowctl.features.monitoring.services import keyed_schedule_checks
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.networks.flow import Argument, NetworkSpec
+from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
+from flowctl.model.networks.stored_schedules import ScheduleFilter
+from flowctl.model.states import Desired
+from flowctl.output.presenters import kinds
+from flowctl.output.presenters.selection import Selection
+from flowctl.recipe.changes.diff import diff
+from flowctl.services.calls import backfills, keyed_schedules, schedules
+from flowctl.services.control import Control, open_control
+from flowctl.services.leader.flow_cache import FlowCache
+from flowctl.services.networks import affected, affected_schedules, sockets
+from flowctl.state.store import Store
+from schedulerd.schedules import cron as cron_module
+from schedulerd.schedules.cron import Cron
+from tests import stores
+from tests.scheduler_fixtures import HandClock
+
+QUEUE = "shop.tasks.report"
+
+
+def shop(*tasks: str, processor: str = "tasks") -> NetworkSpec:
+    return NetworkSpec(name="shop", processors=(stores.processor(processor, *tasks),))
+
+
+@pytest.fixture
+def control(tmp_path: Path, state_url: str, store: Store) -> Iterator[Control]:
+    settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_STATE": state_url})
+    settings.paths.make()
+    with open_control(settings, name="test", clock=HandClock()) as opened:
+        stores.apply(opened.store, shop("other", "report"))
+        yield opened.for_user("test")
+
+
+def save(control: Control, key: str, **options: object) -> None:
+    schedule = Schedule(**{"every": 60, "payload": json.dumps({"tenant": key})} | options)
+    new = keyed_schedules.NewSchedule(key, schedule, (f"tenant={key}",))
+    keyed_schedules.save(control, sockets.find(control, "report"), new)
+
+
+def lead(control: Control) -> Cron:
+    return Cron(control, FlowCache(control), 0)
+
+
+def fire(control: Control, cron: Cron, seconds: float = 0) -> int:
+    """Pass time, and return the number of calls that the leader sends."""
+    control.clock.pass_(seconds)
+    cron._flow_cache.revision()
+    control.broker.declare(cron._flow_cache.fresh().queues)
+    calls = cron.fire(control.clock.now())
+    while cron.seconds_to_due_time(control.clock.now()) <= 0:
+        calls += cron.fire(control.clock.now())
+    return calls
+
+
+def tenants(control: Control, queue: str = QUEUE) -> list[str]:
+    messages = control.broker.peek(queue, limit=1000)
+    return sorted(json.loads(message.body)["tenant"] for message in messages)
+
+
+def test_a_new_leader_fires_the_rest_of_a_burst_once(control, monkeypatch) -> None:
+    monkeypatch.setattr(cron_module, "BATCH", 4)
+    for key in "abcdefghij":
+        save(control, key)
+    first = lead(control)
+    assert fire(control, first) == 0
+    control.clock.pass_(60)
+    assert first.fire(control.clock.now()) == 4
+    for key in "abcdefghij":  # neither the fired nor the overdue ones change
+        save(control, key)
+    assert fire(control, lead(control)) == 6
+    assert fire(control, first) == 0
+    assert tenants(control) == list("abcdefghij")
+
+
+def test_a_change_after_the_leader_has_read_a_schedule_wins(control, monkeypatch) -> None:
+    for key in ("deleted", "paused", "retimed", "same"):
+        save(control, key)
+    advance = control.store.schedules.advance
+
+    def change_first(steps, *, term):
+        monkeypatch.undo()
+        schedules.take(control, "report:deleted")
+        schedules.pause(control, "report:paused")
+        save(control, "retimed", every=600)
+        save(control, "same")
+        return advance(steps, term=term)
+
+    monkeypatch.setattr(control.store.schedules, "advance", change_first)
+    assert fire(control, lead(control), 60) == 1
+    assert tenants(control) == ["same"]
+
+
+@pytest.mark.parametrize("few_calls", [False, True])
+def test_overlap_concerns_only_the_runs_of_one_schedule(control, monkeypatch, few_calls) -> None:
+    monkeypatch.setattr("flowctl.state.calls.runs.FEW_OPEN_CALLS", 0)
+    monkeypatch.setattr("flowctl.state.calls.runs._OPEN_CALLS_PER_SCHEDULE", 1 if few_calls else 9)
+    save(control, "skips", overlap=Overlap.SKIP)
+    save(control, "waits", overlap=Overlap.QUEUE_ONE)
+    cron = lead(control)
+    assert fire(control, cron, 60) == 2
+    save(control, "new", overlap=Overlap.SKIP)
+    assert fire(control, cron, 60) == 1
+    assert [event.object for event in control.store.events.list("schedule")] == [
+        "tasks.report:skips"
+    ]
+    for message in control.broker.peek(QUEUE):
+        commit = stores.finished_commit(message.id, run_id=message.id)
+        commit.is_scheduled = True
+        control.store.traffic.recorder.commit([commit])
+    assert fire(control, cron, 10) == 1
+    assert tenants(control) == ["new", "skips", "waits", "waits"]
+
+
+def test_the_schedules_of_a_paused_task_catch_up_by_their_rules(control) -> None:
+    for catchup in Catchup:
+        save(control, catchup.value, catchup=catchup)
+    cron = lead(control)
+    control.store.flows.request("shop", "tasks", Desired.PAUSED)
+    assert fire(control, cron, 220) == 0
+    assert control.store.schedules.next_check() is None
+    control.store.flows.request("shop", "tasks", Desired.RUNNING)
+    fire(control, cron)
+    assert tenants(control) == ["all", "all", "all", "once"]
+
+
+def test_the_commands_take_a_key(control) -> None:
+    save(control, "a/b:c", cron="0 * * * *", every=0)
+    cron = lead(control)
+    address = "shop/tasks.report:a/b:c"
+    assert len(backfills.request(control, address, "2h").due) == 3
+    assert fire(control, cron) == 3
+    assert backfills.request(control, address, "2h").covered == 3
+    schedules.fire(control, address)
+    row = schedules.put(control, address, None, payload='{"tenant": "new"}', timezone="Asia/Tokyo")
+    assert (row.tags, row.schedule.cron) == (("tenant=a/b:c",), "0 * * * *")
+    assert fire(control, cron, 3600) == 1
+    assert tenants(control) == ["a/b:c"] * 4 + ["new"]
+    assert kinds.sheet(control, "schedule", address).document["timezone"] == "Asia/Tokyo"
+    assert schedules.pause(control, address).status == "paused"
+    assert schedules.take(control, address) == "tasks.report:a/b:c"
+    assert control.store.dump()["fire"] == []
+    with pytest.raises(NotFound):
+        schedules.pause(control, address)
+
+
+def test_listings_have_pages_and_filters(control) -> None:
+    for number in range(schedules.PAGE_SIZE + 1):
+        save(control, f"t{number:03}")
+    assert "100 of 101 run-time" in kinds.page(control, "schedule").footer
+    assert kinds.page(control, "schedule", Selection(page=2)).names == ("tasks.report:t100",)
+    tagged = Selection(calls=CallFilter(socket="report", tags=("t007",)))
+    assert kinds.page(control, "schedule", tagged).names == ("tasks.report:t007",)
+    assert sum(len(table.rows) for table in kinds.whole(control, "schedule", Selection())) == 101
+
+
+def test_schedules_follow_a_move_and_renamings(control) -> None:
+    save(control, "acme")
+    cron = lead(control)
+    assert fire(control, cron, 60) == 1
+    moved = shop("other", "report", processor="reports")
+    assert not list(affected.rule_warnings(control, diff(control.store.flows.spec("shop"), moved)))
+    stores.apply(control.store, moved)
+    control.store.renaming.processor("shop", "reports", "slow")
+    control.store.renaming.network("shop", "saas", [])
+    assert fire(control, cron) == 0
+    assert fire(control, cron, 60) == 1
+    assert tenants(control, "saas.slow.report") == ["acme"]
+    assert backfills.request(control, "report:acme", "90s").covered == 2
+
+
+def test_a_removed_task_strands_its_schedules_until_it_returns(control) -> None:
+    save(control, "acme")
+    cron = lead(control)
+    (warning,) = affected.rule_warnings(control, diff(shop("other", "report"), shop("other")))
+    assert "tasks.report has 1 run-time schedule, which will be stranded" in warning
+    stores.apply(control.store, shop("other"))
+    assert fire(control, cron, 60) == 0
+    assert [row.status for row in schedules.list_schedules(control)] == ["stranded"]
+    assert len(list(keyed_schedule_checks.stranded(control, ""))) == 1
+    stores.apply(control.store, shop("other", "report"))
+    assert fire(control, cron) == 1
+    stores.apply(control.store, shop("other"))
+    assert schedules.delete_all(control, "report:*") == 1
+
+
+def test_a_plan_counts_the_schedules_whose_arguments_break(control) -> None:
+    save(control, "a")
+    save(control, "b", payload='{"tenant": 7}')
+    text = Argument(name="tenant", position=0, kind="POSITIONAL_OR_KEYWORD")
+    text = replace(text, schema='{"type":"string"}')
+    warning = affected_schedules.misfit_warning(control, QUEUE, [text], hides_input=False)
+    assert "no longer fits the arguments of 1 run-time schedule (b: " in warning
+
+
+def test_a_schedule_forgets_old_due_times_by_itself(control, monkeypatch) -> None:
+    monkeypatch.setattr("flowctl.state.fleet.scheduling.KEPT_RUNS_OF_KEY", 3)
+    monkeypatch.setattr("flowctl.state.fleet.scheduling._TRIM_EVERY", 1)
+    save(control, "acme", every=86_400)
+    cron = lead(control)
+    assert sum(fire(control, cron, 86_400) for _ in range(6)) == 6
+    assert control.store.scheduling.expire(control.clock.now() + timedelta(days=9)) == 0
+    assert len(control.store.dump()["fire"]) == 3
+    assert control.store.schedules.count(ScheduleFilter()) == 1
