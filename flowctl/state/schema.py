@@ -182,9 +182,7 @@ class Schema(Repository):
                 self.database.execute(statement)
         for function in self._created_objects(_FUNCTION):
             self.database.execute(f"DROP FUNCTION IF EXISTS {function}")
-        # Later tables refer to earlier ones, except that `fire` refers to `schedule`.
-        created = sorted(self._created_objects(_TABLE), key=lambda name: name == "fire")
-        for name in reversed(created):
+        for name in reversed(self._created_objects(_TABLE)):
             if name in own_tables:
                 self.database.execute(f'DROP TABLE "{name}"')
         self.database.execute(f"DROP TABLE {_VERSIONS}")

@@ -47,7 +47,7 @@ def test_limited_accounts_have_few_privileges(team: Team) -> None:
     assert privileges(team, "till", "INSERT") >= {"timer"}
     assert not privileges(team, "till", "INSERT") & {"call", "outbox", "canvas", "dropped"}
     for verb in ("UPDATE", "DELETE"):
-        assert privileges(team, "till", verb) <= {"stored_value", "value_chunk", "schedule"}
+        assert privileges(team, "till", verb) <= {"stored_value", "value_chunk", "schedule", "fire"}
         assert privileges(team, "grafana", verb) == set()
 
 

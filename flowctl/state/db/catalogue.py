@@ -1264,10 +1264,10 @@ ACCOUNT_HOST = Declaration(
 
 # Schedules, measurements and the history
 
-_MAY_CHANGE_SCHEDULE = (
-    "key <> '' OR (SELECT flowctl_may('scheduler') OR flowctl_may('develop')"
-    " OR flowctl_may('administer'))"
+_MAINTAINS_SCHEDULES = (
+    "(SELECT flowctl_may('scheduler') OR flowctl_may('develop') OR flowctl_may('administer'))"
 )
+_MAY_CHANGE_SCHEDULE = f"key <> '' OR {_MAINTAINS_SCHEDULES}"
 """Whoever may call a socket changes its run-time schedules, but not the declared one."""
 SCHEDULE = Declaration(
     table=traffic_tables.ScheduleRow,
@@ -1299,13 +1299,23 @@ FIRE = Declaration(
     names={"socket": Name.FULL_SOCKET},
     rights=Rights(
         writes={
+            "send": "DELETE",
             "operate": "INSERT, UPDATE (call_id, waiting_since, backfill)",
             "develop": "UPDATE (socket), DELETE",
             "administer": "DELETE",
             "agent": "DELETE",
             "scheduler": _ALL,
         },
-        limits={"INSERT": "backfill OR flowctl_may('scheduler')"},
+        limits={
+            "INSERT": "backfill OR flowctl_may('scheduler')",
+            # A sender deletes the due times of a run-time schedule together with the schedule.
+            "DELETE": f"schedule_id IS NOT NULL OR {_MAINTAINS_SCHEDULES}"
+            " OR (SELECT flowctl_may('agent'))",
+        },
+        callers=Callers(
+            privileges="SELECT (schedule_id), DELETE",
+            rows="EXISTS (SELECT 1 FROM schedule AS own WHERE own.id = fire.schedule_id)",
+        ),
     ),
     renaming=ByCode("networks/name_changes.py", "The due times of two sockets are never merged."),
     deletion=Deletion.PURGED,

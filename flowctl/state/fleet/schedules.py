@@ -27,10 +27,11 @@ from flowctl.model.networks.stored_schedules import (
     StoredSchedule,
     id_in,
 )
-from flowctl.state.db.bulk_sql import insert_new
-from flowctl.state.db.database import Repository, reading, writing
+from flowctl.state.db.bulk_sql import chunks, insert_new
+from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import among, check_term, count, delete, select, update, within
+from flowctl.state.db.traffic_tables import FireRow
 from flowctl.state.db.traffic_tables import ScheduleRow as Row
 from flowctl.state.fleet.scheduling import Scheduling
 
@@ -86,7 +87,7 @@ class Schedules(Repository):
     @writing
     def delete(self, only: ScheduleFilter) -> int:
         """Delete run-time schedules with their due times, and return their number."""
-        return delete(self.database, Row, *_conditions(only))
+        return delete_schedules(self.database, *_conditions(only))
 
     @reading
     def count(self, only: ScheduleFilter) -> int:
@@ -243,6 +244,16 @@ class Schedules(Repository):
         fields = (*_FIELDS, Row.payload) if with_payload else _FIELDS
         rows = select(self.database, fields, *where, order=order, **options)
         return [_stored(row) for row in rows]
+
+
+def delete_schedules(database: Database, *where: Any) -> int:
+    """Delete schedules with the due times of the run-time ones, and return their number."""
+    # Locked first, so that the scheduler adds no due time meanwhile.
+    ids = [id_ for (id_,) in select(database, [Row.id], *where, order=[Row.id], locked=True)]
+    for chunk in chunks(ids):
+        delete(database, FireRow, among(database, FireRow.schedule_id, chunk))
+        delete(database, Row, among(database, Row.id, chunk))
+    return len(ids)
 
 
 def _stored(row: Sequence[Any]) -> StoredSchedule:

@@ -22,7 +22,7 @@ CREATE INDEX schedule_due ON schedule (check_at) WHERE check_at IS NOT NULL;
 CREATE INDEX schedule_declared ON schedule (socket) WHERE key = '';
 CREATE INDEX schedule_held ON schedule (socket) WHERE is_held;
 
--- The due times of a run-time schedule are deleted with it.
-ALTER TABLE fire ADD COLUMN schedule_id ${text} DEFAULT NULL REFERENCES schedule (id) ON DELETE CASCADE;
+-- Set for the due times of a run-time schedule, which are deleted with it.
+ALTER TABLE fire ADD COLUMN schedule_id ${text};
 CREATE INDEX fire_schedule ON fire (schedule_id) WHERE schedule_id IS NOT NULL;
 CREATE INDEX fire_declared ON fire (socket, due_at) WHERE schedule_id IS NULL;

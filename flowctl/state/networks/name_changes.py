@@ -43,6 +43,7 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import count, delete, insert, load, record, select, update
 from flowctl.state.db.tables import NameChangeRow, NetworkRow, PlugRow, SocketRow
+from flowctl.state.fleet import schedules
 from flowctl.state.db.traffic_tables import (
     IS_UNFINISHED,
     CallRow,
@@ -98,8 +99,9 @@ def rename(database: Database, old: QueueName, new: QueueName, *, merges: bool =
     _write(database, network, old, new, keeps_keys=True)
     if not merges:
         forget_former_values(database, new)
+        schedules.delete_schedules(database, is_covered(ScheduleRow.socket, new))
+        delete(database, FireRow, is_covered(FireRow.socket, new))
         for table in (ScheduleRow, FireRow):
-            delete(database, table, is_covered(table.socket, new))
             rename_in(database, table.socket, old, new)
     _rename_waiting(database, old, new, is_network=network != former_network)
     if is_prefix(old):
