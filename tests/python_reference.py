@@ -15,16 +15,25 @@ from flowctl.portable.tasks.approvals import Approval
 from flowctl.portable.tasks.compositions import Chain
 from flowctl.portable.tasks.events import Event
 from flowctl.portable.tasks.run_summaries import Parts
+from flowctl.portable.tasks.schedules import Schedules, UnsavedSchedule
 
 SECTIONS = {
     "Tasks": ("App", "Task", "Context", "Retry", "Fail", "Route", "FileCopy"),
     "Approvals": ("Approval", "PendingApproval", "Approved"),
     "Events": ("Event",),
+    "Run-time schedules": ("UnsavedSchedule", "Schedules", "ScheduleSummary"),
     "Compositions": ("Composition", "Chain", "Failure", "parallel", "pipeline"),
     "Results and errors": ("Handle", "RunSummary", "Parts", "FlowError", "CallFailed", "TimedOut"),
     "Networks": ("Flow", "LocalFlow", "funnel", "segment"),
 }
-_RETURNED = {"Approval": Approval, "Chain": Chain, "Event": Event, "Parts": Parts}
+_RETURNED = {
+    "Approval": Approval,
+    "Chain": Chain,
+    "Event": Event,
+    "Parts": Parts,
+    "Schedules": Schedules,
+    "UnsavedSchedule": UnsavedSchedule,
+}
 """Classes that programs receive, but do not import."""
 _CONSTRUCTED = ("App", "Retry", "Failure", "Route", "Flow", "LocalFlow")
 _INTERNAL = ("after_result", "as_handler", "as_part", "handled_by", "outline", "converter", "keep")

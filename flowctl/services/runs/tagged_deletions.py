@@ -23,6 +23,7 @@ from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import Match, Selector, split_term
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import RunId
+from flowctl.model.networks.stored_schedules import ScheduleFilter
 from flowctl.model.states import CallStatus
 from flowctl.planning import tagged_calls
 from flowctl.portable.tasks.runs import DeletedCalls
@@ -31,7 +32,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog, stored_calls
-from flowctl.services.records import call_changes, call_descent, tags
+from flowctl.services.records import call_changes, call_descent, send_warnings, tags
 from flowctl.services.runs import (
     queued_item_tags,
     removed_failures,
@@ -187,6 +188,7 @@ def carry_out(control: Control, deletion: TaggedDeletion) -> DeletedCalls:
     all_calls = [call for work in deletion.ended for call in work.calls]
     control.may_write(Right.OPERATE, *{call.network for call in all_calls} or control.limits())
     call_changes.check_locks(control, all_calls)
+    _warn_of_schedules(control, deletion.selector)
     open_runs = list(deletion.open_runs)
     count = 0
     if deletion.ended:
@@ -201,6 +203,15 @@ def carry_out(control: Control, deletion: TaggedDeletion) -> DeletedCalls:
         control.store.journal.record_result(number, f"{plural(count, 'recorded call')} deleted")
     shared_runs = tuple(work.run_id for work in deletion.ended if not work.is_whole_run)
     return DeletedCalls(count, tuple(open_runs), shared_runs)
+
+
+def _warn_of_schedules(control: Control, selector: Selector) -> None:
+    only = ScheduleFilter(network=scope(control), tags=selector)
+    if count := control.store.schedules.count(only):
+        send_warnings.warn(
+            f"the deletion leaves {plural(count, 'run-time schedule')} with these tags, whose"
+            " arguments stay stored and start new runs; see `flowctl ls schedules --tag`"
+        )
 
 
 def _delete_work(control: Control, selector: Selector, work: EndedWork) -> int:

@@ -43,7 +43,6 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import count, delete, insert, load, record, select, update
 from flowctl.state.db.tables import NameChangeRow, NetworkRow, PlugRow, SocketRow
-from flowctl.state.fleet import schedules
 from flowctl.state.db.traffic_tables import (
     IS_UNFINISHED,
     CallRow,
@@ -56,6 +55,7 @@ from flowctl.state.db.traffic_tables import (
     TimerRow,
     TrashRow,
 )
+from flowctl.state.fleet import schedules
 from flowctl.state.networks.removal import forget_used_values, reopen_waits
 
 _RENAMING = "renaming"

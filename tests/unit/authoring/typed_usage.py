@@ -5,7 +5,18 @@ from datetime import timedelta
 from decimal import Decimal
 from typing import Any, NoReturn, TypedDict, assert_type
 
-from flowctl import App, Approved, Composition, Context, Failure, Flow, Handle, Route, parallel
+from flowctl import (
+    App,
+    Approved,
+    Composition,
+    Context,
+    Failure,
+    Flow,
+    Handle,
+    Route,
+    ScheduleSummary,
+    parallel,
+)
 
 app = App("shop", concurrency=2, env={"A": "b"})
 App("orders", env_file=[".env", {"shell": ["DATABASE_URL"]}, {"secret": "env"}])
@@ -202,3 +213,12 @@ async def wait_for_events() -> None:
     assert_type(await paid.asend(Payment(order=7)), Handle[str])
     paid.wait(7, timeout="3d").then(book)  # type: ignore[arg-type]
     paid.send(7)  # type: ignore[arg-type]
+
+
+async def manage_schedules() -> None:
+    daily = invoice.schedule("k", cron="@daily", overlap="skip", tags={"tenant": 7})
+    assert_type(daily.save(1), ScheduleSummary)
+    assert_type(await app.schedules.alist(tags={"tenant": 7}), list[ScheduleSummary])
+    assert_type(invoice.schedules.delete("k"), int)
+    await daily.asave("1")  # type: ignore[arg-type]
+    invoice.schedule("k", every="1h", overlap="never")  # type: ignore[arg-type]

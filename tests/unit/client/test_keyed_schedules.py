@@ -148,6 +148,14 @@ def test_bad_input_is_refused_and_changes_nothing(saas, local_flow):
     assert saas.app.schedules.list() == before
 
 
+def test_a_deletion_of_records_warns_of_the_schedules_that_remain(saas, local_flow):
+    saas.export.schedule("k", every="1h", tags={"tenant": "acme"}).save("acme")
+    local_flow.advance("1h")
+    with pytest.warns(UserWarning, match="leaves 1 run-time schedule with these tags"):
+        saas.app.delete_calls({"tenant": "acme"})
+    assert local_flow.results(saas.export) == []
+
+
 def test_a_task_cannot_change_schedules(saas, local_flow):
     with pytest.raises(CallFailed, match="not in a task"):
         saas.provision.call("acme")
