@@ -47,7 +47,9 @@ def record_beats(
     return fresh
 
 
-def with_overdue(agents: Sequence[Agent], now: datetime, *, has_scheduler: bool) -> list[Agent]:
+def with_overdue(
+    agents: Sequence[Agent], now: datetime, *, has_scheduler: bool, late: float = _LATE
+) -> list[Agent]:
     """Return agents, with those whose heartbeat is overdue as suspect.
 
     After a failover of the database or of the scheduler, the leader needs longer to mark them.
@@ -59,7 +61,7 @@ def with_overdue(agents: Sequence[Agent], now: datetime, *, has_scheduler: bool)
     return [
         replace(agent, status=AgentStatus.SUSPECT)
         if agent.status in _MONITORED
-        and (now - agent.heartbeat_at).total_seconds() > agent.resources.heartbeat_interval + _LATE
+        and (now - agent.heartbeat_at).total_seconds() > agent.resources.heartbeat_interval + late
         else agent
         for agent in agents
     ]

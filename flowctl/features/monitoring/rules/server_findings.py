@@ -74,6 +74,12 @@ def _absent_hosts(members: Sequence[Member]) -> set[str]:
     return {member.hostname for member in members if member.is_installed} - _live_hosts(members)
 
 
+def is_absent(hostname: str, members: Sequence[Member]) -> bool:
+    """Return whether a host has installed servers, and none of them responds."""
+    absent = _absent_hosts(members)
+    return any(member.hostname in absent and member.is_on(hostname) for member in members)
+
+
 def _live_hosts(members: Sequence[Member]) -> set[str]:
     """Return the hosts on which a server has answered; a port behind a firewall has not."""
     return {

@@ -6,6 +6,7 @@ and words that alerts, waits or listings need too are in `planning/findings.py`.
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -61,7 +62,7 @@ from flowctl.model.networks.schedule import Catchup, Overlap
 from flowctl.model.networks.webhooks import REFUSED
 from flowctl.model.states import DeploymentStatus
 from flowctl.model.summaries import QueueRow
-from flowctl.planning import findings, rollout_reports, socket_state
+from flowctl.planning import findings, liveness, rollout_reports, socket_state
 from flowctl.services.access import accounts
 from flowctl.services.calls import remedies, run_states, unhandled_failures
 from flowctl.services.cluster import extensions, fleet, health, obstacles
@@ -120,6 +121,17 @@ def observe(
         queues=rows,
         servers=list(filter(None, (database, broker))),
     )
+
+
+def with_members(observation: Observation, members: Sequence[Member]) -> Observation:
+    """Add a survey; if all servers of a host are silent, its agent may miss no heartbeat."""
+    now = observation.control.clock.now()
+    overdue = liveness.with_overdue(observation.agents, now, has_scheduler=True, late=1.0)
+    agents = [
+        judged if server_findings.is_absent(agent.name, members) else agent
+        for agent, judged in zip(observation.agents, overdue, strict=True)
+    ]
+    return dataclasses.replace(observation, agents=agents, members=members)
 
 
 def _read_queues(

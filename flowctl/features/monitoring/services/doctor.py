@@ -7,7 +7,6 @@ import subprocess
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from socket import gethostname
@@ -89,7 +88,8 @@ def _cluster(control: Control, management: str | None, *, with_broker: bool) -> 
     except FlowError:  # not all accounts may count messages; another cause is raised again
         observation = checks.observe(control, with_broker=False)
     survey = servers.survey(control, management, servers.THOROUGH, with_failover=True)
-    results = checks.run(replace(observation, members=survey.members))
+    observation = checks.with_members(observation, survey.members)
+    results = checks.run(observation)
     results += _unchecked_members(control, survey)
     results += servers.check_replicas(control, survey.nodes, management, servers.THOROUGH)
     running = sum(agent.status is AgentStatus.RUNNING for agent in observation.agents)

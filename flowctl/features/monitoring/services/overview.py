@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Iterable
 
 from msgspec.structs import replace
@@ -21,7 +20,7 @@ def observe(control: Control, network: str) -> checks.Observation:
     """Return what the checks of the cockpit need."""
     # Without the write that probes the database: it is read every few seconds.
     observation = checks.observe(control, network, may_write=False)
-    return dataclasses.replace(observation, members=servers.recent_members(control))
+    return checks.with_members(observation, servers.recent_members(control))
 
 
 def read(control: Control, network: str = "") -> Overview:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import replace
 
 from msgspec import DecodeError, Struct
 
@@ -67,7 +66,8 @@ def read(control: Control, network: str = "", management: str | None = None) -> 
     """Return the summary of a network, or of all; `management` is as for `doctor.examine`."""
     observation = checks.observe(control, network)
     survey = servers.quick_survey(control, management)
-    all_findings = checks.run(replace(observation, members=survey.members))
+    observation = checks.with_members(observation, survey.members)
+    all_findings = checks.run(observation)
     rows = observation.queues
     if management is not None and rows is not None and not survey.is_management_silent:
         all_findings += _dropping_policies(control, management)

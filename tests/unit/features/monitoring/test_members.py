@@ -10,7 +10,7 @@ from flowctl.features.monitoring.services import servers, status
 from flowctl.model.cluster.alerts import Alert
 from flowctl.model.cluster.servers import ETCD, POSTGRES, RABBITMQ, SILENT, BrokerNode, Member
 from flowctl.services.control import Control
-from tests import scheduler_fixtures
+from tests import scheduler_fixtures, stores
 
 clock = scheduler_fixtures.clock
 control = scheduler_fixtures.control
@@ -153,6 +153,18 @@ def test_status_waits_longer_for_a_member_that_may_be_slow(
     }
     monkeypatch.setattr(servers, "survey", lambda *arguments: by_timeout[arguments[-1]])
     assert any(SILENT in problem for problem in status.read(control).problems) == is_reported
+
+
+@pytest.mark.parametrize(("rabbitmq", "expected"), [("h2", "suspect"), ("", "running")])
+def test_the_agent_of_a_silent_host_is_suspect_after_one_missed_heartbeat(
+    control: Control, monkeypatch: pytest.MonkeyPatch, rabbitmq: str, expected: str
+) -> None:
+    survey = servers.Survey(members=(*installed(postgres="h2", rabbitmq=rabbitmq),))
+    monkeypatch.setattr(servers, "survey", lambda *_arguments: survey)
+    stores.beat(control.store, "h2")
+    control.clock.pass_(4)
+    stores.beat(control.store, "h1")
+    assert [agent.status for agent in status.read(control).agents] == ["running", expected]
 
 
 @pytest.mark.parametrize(("postgres", "rabbitmq"), [("", "h1 h2 h3"), ("h1", "h1 h2")])
