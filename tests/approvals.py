@@ -1,8 +1,10 @@
-"""Calls that arrive at an approval, without a worker."""
+"""Calls that arrive at an approval or an event, without a worker."""
 
 from __future__ import annotations
 
 from datetime import UTC, datetime
+
+from msgspec import structs
 
 from flowctl.model.calls.approvals import ApprovalRequest
 from flowctl.model.calls.call_columns import call_of
@@ -36,3 +38,12 @@ def request(
         outputs=0,
     )
     return ApprovalRequest(held, record, message, ())
+
+
+def of_event(call_id: str, reason: HoldReason) -> ApprovalRequest:
+    """Return the arrival of an event or a wait with the name 7."""
+    made = request(call_id)
+    socket = "shop.events." + ("paid" if reason is HoldReason.KEPT else "wait_for_paid")
+    held = structs.replace(made.held, socket=socket, queue=socket, reason=reason, partition="7")
+    record = structs.replace(made.record, socket=socket.removeprefix("shop."))
+    return structs.replace(made, held=held, record=record)

@@ -23,16 +23,15 @@ from flowctl.authoring.values import (
     network_values,
 )
 from flowctl.errors import InvalidInput
-from flowctl.model.addresses import processor_of
 from flowctl.model.calls import field_paths
 from flowctl.model.networks.nodes import SOURCELESS
 from flowctl.portable.converters.record_types import check_names
 from flowctl.portable.converters.scalar_types import Mismatch
 from flowctl.portable.tasks.app import App, Task
+from flowctl.portable.tasks.events import PROCESSOR as EVENTS
 from flowctl.portable.tasks.events import Event
 from flowctl.portable.tasks.options import NetworkOptions, ProcessorOptions, SocketOptions
 from flowctl.portable.tasks.signatures import schema_text
-from flowctl.recipe.syntax.json_schema import schema_problem
 
 _NETWORK_KEYS = NetworkOptions.__optional_keys__
 _PROCESSOR_KEYS = ProcessorOptions.__optional_keys__ - SocketOptions.__optional_keys__
@@ -96,24 +95,20 @@ def _check_approvals(app: App) -> None:
 def _with_event_types(app: App, processor: str) -> Mapping[str, Any]:
     """Return the keys of a processor, in which the socket of each event has its schema."""
     keys = app.processors.get(processor, {})
-    events = [event for event in app.events.values() if processor_of(event.socket) == processor]
-    if not events:
+    if processor != EVENTS or not app.events:
         return keys
     sockets = dict(keys["sockets"])
-    for event in events:
+    for event in app.events.values():
         sockets[event.name] = {**sockets[event.name], "schema": _event_schema(app, event)}
     return {**keys, "sockets": sockets}
 
 
 def _event_schema(app: App, event: Event[Any]) -> Any:
     try:
-        text = schema_text(event.converter)
+        schema = json.loads(schema_text(event.converter))
     except Mismatch as error:
         raise InvalidInput(f'the event "{event.name}": {error}') from None
-    if schema_problem(text):  # such as a pattern that only Python can read
-        return {}
-    schema = json.loads(text)
-    path = app.processors[processor_of(event.socket)]["sockets"][event.name]["named_by"]
+    path = app.processors[EVENTS]["sockets"][event.name]["named_by"]
     with suppress(ValueError):  # the recipe reports an invalid path
         steps = field_paths.parse(path)
         if reason := obstacle(Schema(schema), steps) if steps else "it must name a field":

@@ -11,7 +11,7 @@ from msgspec import structs
 
 from flowctl.base.config.settings import load
 from flowctl.errors import Conflict, NotFound
-from flowctl.model.calls.approvals import ApprovalRequest, Decision, Verdict
+from flowctl.model.calls.approvals import Decision, Verdict
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.calls.messages import PURGED, REMOVED, Failure
 from flowctl.model.calls.runs import RunStatus
@@ -27,7 +27,7 @@ from flowctl.state.store import Store
 from schedulerd.queues import approvals as decided_calls
 from tests import stores
 from tests.accounts import Team
-from tests.approvals import SOCKET, request
+from tests.approvals import SOCKET, of_event, request
 
 
 def decision(call: str, verdict: Verdict = Verdict.APPROVED) -> Decision:
@@ -191,14 +191,6 @@ def test_the_server_checks_the_right_and_enters_the_person(shared_postgres) -> N
         assert team.owner.traffic.approvals.decisions(["c2"])["c2"].by == "admin (via manager)"
     finally:
         team.close()
-
-
-def of_event(call_id: str, reason: HoldReason) -> ApprovalRequest:
-    """Return the arrival of an event or a wait with the name 7."""
-    made = request(call_id)
-    socket = "shop.events." + ("paid" if reason is HoldReason.KEPT else "wait_for_paid")
-    held = structs.replace(made.held, socket=socket, queue=socket, reason=reason, partition="7")
-    return structs.replace(made, held=held)
 
 
 def test_only_workers_match_events_and_they_approve_nothing(shared_postgres) -> None:

@@ -2,12 +2,13 @@
 
 import pytest
 
+from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import Failure
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import CallStatus
 from flowctl.tui.app import CockpitOptions
 from tests import stores
-from tests.approvals import request
+from tests.approvals import of_event, request
 from tests.screen import Home, Screen
 
 
@@ -70,3 +71,24 @@ def test_the_overview_of_an_app_leads_to_its_runs_and_approvals(home: Home) -> N
         await screen.until_shows("run ffffffffffff")
 
     home.play(play, size=(120, 40))
+
+
+@pytest.mark.slow
+def test_a_wait_for_an_event_is_shown_and_is_no_approval(home: Home) -> None:
+    store = home.control.store
+    events = stores.processor("events", "paid", "wait_for_paid", type=ProcessorType.EVENT)
+    tasks = stores.processor("tasks", "price", typed=True)
+    stores.apply(store, stores.shop(processors=(events, tasks), plugs=()))
+    store.traffic.approvals.arrive([of_event("a" * 32, HoldReason.EVENT)])
+
+    async def play(screen: Screen) -> None:
+        for command, text in (
+            (":waits", "7 (1)"),
+            (f"trace run/{'a' * 32}", "waits for an event"),
+            (":graph", "await"),
+            (":approvals", "no call waits for a decision"),
+        ):
+            screen.main_screen.command_line.run(command)
+            await screen.until_shows(text)
+
+    home.play(play, size=(120, 24))

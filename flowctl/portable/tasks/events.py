@@ -98,7 +98,7 @@ class Event(Generic[T]):
         """Return the handle of an event that any process may have sent."""
         return sending.dispatcher().handle(self, call_id)  # type: ignore[no-any-return]
 
-    def _request(self, value: T, key: str | None) -> sending.Request:
+    def _request(self, value: T, key: object) -> sending.Request:
         try:
             fields = self.converter.dump(value)
         except Mismatch as error:
