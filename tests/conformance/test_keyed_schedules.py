@@ -14,7 +14,8 @@ from flowctl.base.config.settings import load
 from flowctl.errors import NotFound
 from flowctl.features.monitoring.services import keyed_schedule_checks
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.model.networks.flow import Argument, NetworkSpec
+from flowctl.model.cluster.reports import Fire
+from flowctl.model.networks.flow import Argument, NetworkSpec, SocketSpec
 from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
 from flowctl.model.networks.stored_schedules import ScheduleFilter
 from flowctl.model.states import Desired
@@ -206,6 +207,17 @@ def test_a_plan_counts_the_schedules_whose_arguments_break(control) -> None:
     text = replace(text, schema='{"type":"string"}')
     warning = affected_schedules.misfit_warning(control, QUEUE, [text], hides_input=False)
     assert "no longer fits the arguments of 1 run-time schedule (b: " in warning
+
+
+def test_a_declared_schedule_continues_after_a_leader_without_the_table(control) -> None:
+    tick = SocketSpec(name="report", task="report", schedule=Schedule(every=60))
+    processor = replace(stores.processor("tasks", "report"), sockets=(tick,))
+    stores.apply(control.store, NetworkSpec(name="shop", processors=(processor,)))
+    control.clock.pass_(60)
+    earlier = Fire(socket=QUEUE, due_at=control.clock.now(), call_id="earlier")
+    control.store.scheduling.fire([(earlier, None)], term=None)
+    cron = lead(control)
+    assert [fire(control, cron, seconds) for seconds in (59, 1)] == [0, 1]
 
 
 def test_a_schedule_forgets_old_due_times_by_itself(control, monkeypatch) -> None:

@@ -63,3 +63,12 @@ def test_without_its_stored_start_a_call_starts_twice(monkeypatch):
     assert "at_most_once" in outcome.unspecified
     monkeypatch.setattr(committer, "record_starts", lambda _control, _calls: None)
     assert "call started twice" in broken_laws(crashing)
+
+
+@pytest.mark.parametrize("cluster", [None, Cluster(crashes=[40, 90])], ids=["local", "workers"])
+@pytest.mark.parametrize("overlap", ["allow", "queue-one"])
+def test_a_run_time_schedule_keeps_the_laws_of_a_declared_one(cluster, overlap):
+    nodes = {"s0": Node("s0", keys={"every": "period", "overlap": overlap}), "s1": Node("s1")}
+    flow = replace(CHAIN, seed=1, nodes=nodes, sends=[Send("s0", 0)], cluster=cluster)
+    assert flow.has_keyed_schedule
+    assert broken_laws(flow) == []

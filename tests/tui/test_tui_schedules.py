@@ -4,7 +4,8 @@ from datetime import timedelta
 
 import pytest
 
-from flowctl.services.calls import schedules
+from flowctl.model.networks.schedule import Schedule
+from flowctl.services.calls import keyed_schedules, schedules
 from flowctl.services.queues import queues
 from tests import sample_cluster
 from tests.screen import Home, Screen
@@ -136,3 +137,19 @@ def test_paused_schedule_does_not_catch_up(busy: Home) -> None:
     due = row(busy, "parse.tick").next
     assert due is not None
     assert due > busy.clock.now()
+
+
+@pytest.mark.slow
+def test_a_run_time_schedule_is_paused_by_its_key(busy: Home) -> None:
+    socket, _ = schedules.find(busy.control, "parse.tick")
+    new = keyed_schedules.NewSchedule("acme/daily", Schedule(cron="@daily", payload="{}"))
+    keyed_schedules.save(busy.control, socket, new)
+
+    async def play(screen: Screen) -> None:
+        screen.main_screen.command_line.run(":schedules /acme")
+        await screen.until_shows("1 of 3 schedules")
+        await screen.press("P")
+        await screen.until_shows("the schedule of parse.tick:acme/daily is paused")
+        assert row(busy, "parse.tick").next
+
+    busy.play(play, size=(160, 24))

@@ -6,6 +6,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime
 
+from msgspec.structs import replace
+
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import network_of, socket_of
 from flowctl.model.networks.flow import Processor, Socket
@@ -44,10 +46,11 @@ def rows_of(control: Control, schedules: Sequence[StoredSchedule]) -> list[Sched
     flows = control.store.flows
     processors = {(one.network, one.name): one for one in flows.processors(chosen)}
     scheduled = {stored.socket for stored in schedules}
+    sockets = [socket for socket in flows.sockets(chosen) if socket.queue in scheduled]
+    hidden = {socket.queue for socket in sockets if socket.spec.hide_input}
     suspensions = {
         socket.queue: _describe_suspension(processor, socket.name)
-        for socket in flows.sockets(chosen)
-        if socket.queue in scheduled
+        for socket in sockets
         if (processor := processors.get((socket.network, socket.processor)))
     }
     last_runs = control.store.scheduling.last_runs([stored.fire_name for stored in schedules])
@@ -60,10 +63,11 @@ def rows_of(control: Control, schedules: Sequence[StoredSchedule]) -> list[Sched
         if suspension == "" and not stored.schedule.paused:
             with suppress(InvalidInput):  # a time zone that this host does not know
                 due = _next_call(stored, now, has_leader=has_leader)
+        is_hidden = stored.key and stored.socket in hidden
         row = ScheduleRow(
             socket_of(stored.socket),
             network_of(stored.socket),
-            stored.schedule,
+            replace(stored.schedule, payload="") if is_hidden else stored.schedule,
             last_runs.get(stored.fire_name),
             due,
             suspension or "",

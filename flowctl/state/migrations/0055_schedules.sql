@@ -15,7 +15,11 @@ CREATE TABLE schedule (
     timed_at BIGINT NOT NULL,
     handled_until BIGINT NOT NULL,
     check_at BIGINT,
-    is_held ${flag} NOT NULL
+    is_held ${flag} NOT NULL,
+    -- Senders write rows, and one row that the scheduler cannot read would stop all schedules.
+    CHECK (every BETWEEN 0 AND 1e300),
+    CHECK (timed_at BETWEEN -60000000000000000 AND 253402300799999999 AND handled_until BETWEEN -60000000000000000 AND 253402300799999999),
+    CHECK (check_at BETWEEN -60000000000000000 AND 253402300799999999)
 );
 CREATE UNIQUE INDEX schedule_key ON schedule (socket, key);
 CREATE INDEX schedule_due ON schedule (check_at) WHERE check_at IS NOT NULL;

@@ -44,5 +44,5 @@ def schedule_sheet(row: ScheduleRow, now: datetime) -> Sheet:
         name=row.full_name,
         properties=properties([one for one in SCHEDULES if one.key != "payload"], row, now),
         document=schedules([row], now).items[0],
-        texts=(("Arguments", row.schedule.payload or "hidden from this account"),),
+        texts=(("Arguments", row.schedule.payload or "hidden"),),
     )
