@@ -22,8 +22,9 @@ from flowctl.base import failpoints
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.reports import Fire
+from flowctl.model.cluster.schedule_steps import ScheduleStep
 from flowctl.model.networks.schedule import Overlap
-from flowctl.model.networks.stored_schedules import ScheduleStep, StoredSchedule
+from flowctl.model.networks.stored_schedules import StoredSchedule
 from flowctl.planning import socket_state
 from flowctl.planning.schedule import AT_ONCE
 from flowctl.services.control import Control

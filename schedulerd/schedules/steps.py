@@ -16,9 +16,10 @@ from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.cluster.reports import Fire
+from flowctl.model.cluster.schedule_steps import ScheduleStep
 from flowctl.model.ids import CallId, fire_call_id
 from flowctl.model.networks.schedule import Catchup
-from flowctl.model.networks.stored_schedules import ScheduleStep, StoredSchedule
+from flowctl.model.networks.stored_schedules import StoredSchedule
 from flowctl.planning.overlap import decide_overlap
 from flowctl.planning.schedule import (
     AT_ONCE,

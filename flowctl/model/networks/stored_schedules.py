@@ -7,8 +7,6 @@ from datetime import datetime
 from msgspec import Struct
 
 from flowctl.model.addresses import QueueName, network_of, queue_prefix, socket_of
-from flowctl.model.calls.messages import Outgoing
-from flowctl.model.cluster.reports import Fire
 from flowctl.model.networks.schedule import Schedule
 
 ALL_KEYS = "*"
@@ -75,16 +73,3 @@ class ScheduleFilter(Struct, frozen=True, kw_only=True):
     key: str = ""
     tags: tuple[str, ...] = ()
     """Each is `NAME=VALUE` or only a value, and all must match."""
-
-
-class ScheduleStep(Struct, frozen=True, kw_only=True):
-    """What the scheduler has decided about one schedule."""
-
-    stored: StoredSchedule
-    """The schedule as the scheduler has read it."""
-    fires: list[tuple[Fire, Outgoing | None]]
-    """The due times to record, each with its message if it runs now."""
-    handled_until: datetime
-    check_at: datetime | None
-    is_held: bool = False
-    """Whether it is due, but its socket does not run."""

@@ -19,21 +19,21 @@ from peewee import SQL, Case, fn
 
 from flowctl.model.addresses import QueueName, prefix_end, queue_prefix
 from flowctl.model.calls.messages import Outgoing
+from flowctl.model.cluster.schedule_steps import ScheduleStep
 from flowctl.model.ids import new_id
 from flowctl.model.networks.schedule import Schedule
 from flowctl.model.networks.stored_schedules import (
     ScheduleFilter,
-    ScheduleStep,
     StoredSchedule,
     id_in,
 )
-from flowctl.state.db.bulk_sql import chunks, insert_new
-from flowctl.state.db.database import Database, Repository, reading, writing
+from flowctl.state.db.bulk_sql import insert_new
+from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import among, check_term, count, delete, select, update, within
-from flowctl.state.db.traffic_tables import FireRow
 from flowctl.state.db.traffic_tables import ScheduleRow as Row
 from flowctl.state.fleet.scheduling import Scheduling
+from flowctl.state.networks.schedule_deletion import delete_schedules
 
 # SQLite uses a partial index only if the query repeats its condition.
 _IS_DECLARED = SQL("key = ''")
@@ -244,16 +244,6 @@ class Schedules(Repository):
         fields = (*_FIELDS, Row.payload) if with_payload else _FIELDS
         rows = select(self.database, fields, *where, order=order, **options)
         return [_stored(row) for row in rows]
-
-
-def delete_schedules(database: Database, *where: Any) -> int:
-    """Delete schedules with the due times of the run-time ones, and return their number."""
-    # Locked first, so that the scheduler adds no due time meanwhile.
-    ids = [id_ for (id_,) in select(database, [Row.id], *where, order=[Row.id], locked=True)]
-    for chunk in chunks(ids):
-        delete(database, FireRow, among(database, FireRow.schedule_id, chunk))
-        delete(database, Row, among(database, Row.id, chunk))
-    return len(ids)
 
 
 def _stored(row: Sequence[Any]) -> StoredSchedule:

@@ -31,7 +31,6 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.rows import count, delete, exactly, insert_many, select, update
 from flowctl.state.db.tables import SocketIdentityRow, SocketRow
 from flowctl.state.db.traffic_tables import CallRow, FireRow, ScheduleRow, SlotRow, StreamValueRow
-from flowctl.state.fleet import schedules
 from flowctl.state.networks import (
     deleted_networks,
     flow_queries,
@@ -40,6 +39,7 @@ from flowctl.state.networks import (
     webhook_addresses,
 )
 from flowctl.state.networks.apply_changes import carry_out
+from flowctl.state.networks.schedule_deletion import delete_schedules
 
 
 def carry_out_all(database: Database, changes: Changes, as_of: datetime | None = None) -> None:
@@ -84,7 +84,7 @@ def _prepare(database: Database, changes: Changes, *, is_restored: bool) -> None
     if changes.of("network", "add") and not is_restored:
         name_changes.forget_former_values(database, queue_prefix(changes.network))
         is_left = name_changes.is_covered(ScheduleRow.socket, queue_prefix(changes.network))
-        schedules.delete_schedules(database, is_left)
+        delete_schedules(database, is_left)
         deleted_networks.close_records(database, changes.network)
 
 

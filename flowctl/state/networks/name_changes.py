@@ -55,8 +55,8 @@ from flowctl.state.db.traffic_tables import (
     TimerRow,
     TrashRow,
 )
-from flowctl.state.fleet import schedules
 from flowctl.state.networks.removal import forget_used_values, reopen_waits
+from flowctl.state.networks.schedule_deletion import delete_schedules
 
 _RENAMING = "renaming"
 """The action of the events that report new names."""
@@ -99,7 +99,7 @@ def rename(database: Database, old: QueueName, new: QueueName, *, merges: bool =
     _write(database, network, old, new, keeps_keys=True)
     if not merges:
         forget_former_values(database, new)
-        schedules.delete_schedules(database, is_covered(ScheduleRow.socket, new))
+        delete_schedules(database, is_covered(ScheduleRow.socket, new))
         delete(database, FireRow, is_covered(FireRow.socket, new))
         for table in (ScheduleRow, FireRow):
             rename_in(database, table.socket, old, new)
