@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import sys
 
 _STARTUP_OBJECTS = 200_000
 """Objects after which the first garbage collection runs; the imports of a command create fewer."""
@@ -23,9 +24,22 @@ def _defer_first_collection() -> None:
     gc.set_threshold(_STARTUP_OBJECTS)
 
 
+def _require_cluster() -> None:
+    """Exit if only flowctl-client is installed, which lacks the packages of the command line."""
+    from flowctl.base import distributions, exit_codes
+    from flowctl.errors import Misconfigured
+
+    try:
+        distributions.require_cluster("the command flowctl")
+    except Misconfigured as error:
+        sys.stderr.write(f"error: {error}\ntry: {error.remedy}\n")
+        sys.exit(exit_codes.USAGE)
+
+
 def main() -> None:
     """Run the command line."""
     _defer_first_collection()
+    _require_cluster()
     from flowctl.cli.app import run
 
     try:

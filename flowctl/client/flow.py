@@ -360,6 +360,7 @@ class Flow:
             Refused: the code does not exist, or was withdrawn and no `canary` is given; with
                 `wait`, a processor cannot start; the commit is that of a late pipeline.
         """
+        _require_cluster("Flow.apply")
         from flowctl.services.networks import release_order
         from flowctl.services.networks.checkouts import with_checkout
 
@@ -413,6 +414,7 @@ class Flow:
             NotFound: it lacks one of `sockets`.
             Denied: the account may not read inputs and results.
         """
+        _require_cluster("Flow.plan_against")
         control = self._session.control
         parsed = local.read_one(recipe, control, variables=variables)
         self._refuse_other_network(parsed)
@@ -470,6 +472,7 @@ class Flow:
             Refused: the code of a processor cannot be loaded.
             TimedOut: the run did not end within `timeout` seconds.
         """
+        _require_cluster("Flow.run_local")
         parsed = local.read_one(recipe, variables=variables, warns=False)
         return local.run_local(parsed, inputs, timeout_seconds(timeout))
 
@@ -481,6 +484,12 @@ class Flow:
                 f"{recipe.source} is for network {recipe.spec.name}, this flow is {network}",
                 remedy="apply it with a Flow of that name, or of none",
             )
+
+
+def _require_cluster(part: str) -> None:
+    from flowctl.base import distributions  # a send does not need it
+
+    distributions.require_cluster(part)
 
 
 def _period(

@@ -28,6 +28,7 @@ from typing import Any, Self, TypeVar
 from msgspec.structs import replace
 
 from flowctl.base.config import cluster_use
+from flowctl.base.distributions import require_cluster
 from flowctl.client.approvals import ApprovalClient
 from flowctl.client.compositions import app_of, canvas_of
 from flowctl.client.handles import Approval, Handle, Trace, approvals_of, recorded_call
@@ -115,6 +116,7 @@ class LocalFlow:
 
         Some of them are then delivered twice.
         """
+        require_cluster("LocalFlow")
         self._seed = seed
         self._opened = ExitStack()
         self._networks: dict[str, NetworkSpec] = {}

@@ -25,10 +25,10 @@ from flowctl.model.networks.naming import nearest
 Table = Mapping[str, Any]
 Entries = Mapping[str, Sequence[Table]]
 """The entries of a lock file by name; a package may have several versions or sources."""
-OWN_NAMES = ("flowctl", "flowctl-cluster")
+OWN_NAMES = ("flowctl", "flowctl-cluster", "flowctl-client")
 _FLOWCTL = re.compile(
-    r"flowctl([-_.]cluster)?(?![\w.-])|\S*#egg=flowctl[-_]cluster"
-    r"|\S*/flowctl([-_]cluster)?(-\d[^/]*|\.git|/)?($|[\s@#\[;])",
+    r"flowctl([-_.](cluster|client))?(?![\w.-])|\S*[#&]egg=flowctl[-_](cluster|client)(?![\w.-])"
+    r"|\S*/flowctl([-_](cluster|client))?(-\d[^/]*|\.git|/|/\.ci/client/?)?($|[\s@#\[;])",
     re.IGNORECASE,
 )
 _SELECTION = re.compile(
@@ -197,6 +197,8 @@ def is_flowctl(requirement: str) -> bool:
     """Return whether a requirement names flowctl, which executors get from their agent.
 
     >>> [is_flowctl(line) for line in ("flowctl-cluster[api]>=9", "../flowctl", "flowctl-extras")]
+    [True, True, False]
+    >>> [is_flowctl(line) for line in ("flowctl_client==9", "../flowctl/.ci/client", "../client")]
     [True, True, False]
     """
     return bool(_FLOWCTL.match(requirement))

@@ -8,7 +8,7 @@ from typing import Any
 from flowctl.model.networks.flow import SocketSpec
 from flowctl.portable.formats.references import MARK
 from flowctl.portable.formats.unset_marks import without_marks
-from flowctl.recipe.load.typed_contracts import contract_of
+from flowctl.recipe.load.typed_contracts import contract_of, first_violation
 
 
 def type_problem(spec: SocketSpec, body: bytes) -> str:
@@ -22,8 +22,7 @@ def type_problem(spec: SocketSpec, body: bytes) -> str:
         value = json.loads(without_marks(body))
     except (ValueError, RecursionError) as error:
         return f"invalid JSON: {error}"
-    violations = contract_of(spec.schemas.get("", "{}")).violations(value, "")
-    return str(violations[0]).removeprefix("/") if violations else ""
+    return first_violation(spec.schemas.get("", "{}"), value)
 
 
 def missing_name(spec: SocketSpec) -> str:

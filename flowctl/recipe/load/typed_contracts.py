@@ -6,7 +6,8 @@ import re
 from collections.abc import Callable
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
-from functools import lru_cache, partial
+from functools import cache, lru_cache, partial
+from importlib.util import find_spec
 from uuid import UUID
 
 from flowctl.portable.converters.conversion import converter
@@ -34,6 +35,18 @@ def contract_of(schema: str) -> Contract:
         for name in re.findall(r'"format":"([^"]+)"', schema)
     }
     return Contract(schema, formats)
+
+
+@cache
+def has_validator() -> bool:
+    """Return whether the library for schemas is installed; flowctl-client does not require it."""
+    return find_spec("jsonschema_rs") is not None
+
+
+def first_violation(schema: str, value: object, argument: str = "") -> str:
+    """Return how a value violates a schema; empty if it does not, or without the validator."""
+    violations = contract_of(schema).violations(value, argument) if has_validator() else ()
+    return str(violations[0]).removeprefix("/") if violations else ""
 
 
 def _can_load(load: Callable[[str], object], text: str) -> bool:

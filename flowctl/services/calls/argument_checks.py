@@ -18,9 +18,10 @@ from flowctl.model.networks.flow import Argument, Socket
 from flowctl.portable.converters.record_types import check_names
 from flowctl.portable.converters.scalar_types import Mismatch
 from flowctl.portable.formats.references import MARK
+from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.portable.tasks.signatures import arguments_of
-from flowctl.recipe.load.typed_contracts import contract_of
+from flowctl.recipe.load.typed_contracts import first_violation, has_validator
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
 
@@ -35,6 +36,11 @@ def check(
 
     The delivery to a webhook may have fields that the task does not declare.
     """
+    if not has_validator():
+        warn_sender(
+            "a Flow cannot check the types of arguments here, so a wrong type fails the call; "
+            "to refuse it at the send, pip install jsonschema-rs"
+        )
     if not _problem(socket, payloads, is_delivery):
         return
     # The known function may be that of earlier code: it is cached, and only running workers report
@@ -82,9 +88,9 @@ def _problem(socket: Socket, payloads: Sequence[Payload], is_delivery: bool) -> 
             check_names(values, values if catch_all or is_delivery else named, needed, "argument")
             for name, value in values.items():
                 schema = argument.schema if (argument := named.get(name, catch_all)) else "{}"
-                contract = contract_of(schema.replace(_CLOSED, _OPEN) if is_delivery else schema)
-                if value is not ... and (violations := contract.violations(value, name)):
-                    return str(violations[0]).removeprefix("/")
+                schema = schema.replace(_CLOSED, _OPEN) if is_delivery else schema
+                if value is not ... and (violation := first_violation(schema, value, name)):
+                    return violation
     except Mismatch as error:
         return str(error)
     except ValueError:  # such as a pattern that only Python can read: the task decides

@@ -8,14 +8,15 @@ from importlib.metadata import Distribution, PackageNotFoundError, distribution,
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
-NAME = "flowctl-cluster"
-"""What pip calls flowctl: on the package index, "flowctl" is another program."""
+from flowctl.base.distributions import CLIENT, CLUSTER
+
 REINSTALL = "install it again from its checkout or wheel: pip install --force-reinstall PATH"
+REINSTALL_BOTH = "install both in one version: pip install --force-reinstall PATH PATH/.ci/client"
 
 _PROGRAMS = frozenset({"flowctl", "agentd", "schedulerd"})
 
 
-def find_installed(name: str = NAME) -> Distribution | None:
+def find_installed(name: str = CLUSTER) -> Distribution | None:
     """Return an installed distribution; None if there is none of this name."""
     try:
         return distribution(name)
@@ -28,7 +29,7 @@ def direct_requirement() -> str:
 
     It is empty if that is unknown or gone.
     """
-    texts = (installed.read_text("direct_url.json") for installed in distributions(name=NAME))
+    texts = (installed.read_text("direct_url.json") for installed in distributions(name=CLUSTER))
     origin = json.loads(next(filter(None, texts), "{}"))
     url = origin.get("url", "")
     if not url or (url.startswith("file:") and not Path(unquote(urlsplit(url).path)).exists()):
@@ -37,7 +38,18 @@ def direct_requirement() -> str:
         url = f"{vcs['vcs']}+{url}@{vcs['commit_id']}"
     if folder := origin.get("subdirectory"):
         url += f"#subdirectory={folder}"
-    return f"{NAME} @ {url}"
+    return f"{CLUSTER} @ {url}"
+
+
+def version_mismatch() -> str:
+    """Describe the versions of the two distributions if both are installed and differ.
+
+    The files are then those of the later installation.
+    """
+    cluster, client = find_installed(CLUSTER), find_installed(CLIENT)
+    if not (cluster and client) or cluster.version == client.version:
+        return ""
+    return f"{CLUSTER} {cluster.version} and {CLIENT} {client.version} install the same files"
 
 
 def conflicting_distributions() -> Iterator[str]:
@@ -52,5 +64,5 @@ def conflicting_distributions() -> Iterator[str]:
             for point in installed.entry_points
         ):
             name = installed.metadata["Name"]  # only now: reading the metadata of all takes long
-            if name != NAME:
+            if name not in (CLUSTER, CLIENT):
                 yield f"{name} {installed.version}"

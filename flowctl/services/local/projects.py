@@ -14,6 +14,7 @@ from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
+from flowctl.base.distributions import CLIENT, CLUSTER
 from flowctl.base.text import texts
 from flowctl.base.text.formatting import first_of
 from flowctl.errors import InvalidInput, NotText
@@ -246,7 +247,8 @@ def _install_command(root: Path) -> str:
 
     On an index, its name could belong to another project.
     """
-    if any(distribution.NAME in (source_text(str(root / name)) or "") for name in _MANIFESTS):
+    manifests = "".join(source_text(str(root / name)) or "" for name in _MANIFESTS)
+    if CLUSTER in manifests or CLIENT in manifests:
         return ""
     requirement = distribution.direct_requirement()
     package = shlex.quote(requirement) if requirement else "PATH_OF_FLOWCTL"

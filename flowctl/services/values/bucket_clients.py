@@ -108,5 +108,5 @@ def _settings_errors(url: str) -> Iterator[None]:
 def _without_boto3(url: str) -> Misconfigured:
     return Misconfigured(
         f"the value store {url} needs boto3 on this host",
-        remedy="pip install 'flowctl-cluster[s3]', where flowctl is installed",
+        remedy="pip install boto3 cryptography, where flowctl is installed",
     )

@@ -134,8 +134,8 @@ def test_uv_lock_gives_the_local_packages_of_the_member() -> None:
 
 def test_what_only_flowctl_needs_is_skipped() -> None:
     files = {"pyproject.toml": PYPROJECT, "uv.lock": UV_LOCK, **COMMON}
-    assert read(files).skipped == {"flowctl", "flowctl-cluster", "test"}
-    assert read(files, groups=("dev",)).skipped == {"flowctl", "flowctl-cluster"}
+    assert read(files).skipped == {"flowctl", "flowctl-cluster", "flowctl-client", "test"}
+    assert read(files, groups=("dev",)).skipped == {"flowctl", "flowctl-cluster", "flowctl-client"}
 
 
 def test_poetry_reads_its_tables_with_and_without_a_lock_file() -> None:

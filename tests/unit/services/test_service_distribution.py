@@ -2,6 +2,8 @@ from pathlib import Path
 
 import pytest
 
+from flowctl.errors import Refused
+from flowctl.features.hosts.services import wheels
 from flowctl.services.daemons import distribution
 
 
@@ -25,3 +27,13 @@ def test_other_distribution_with_a_conflicting_program_is_detected(
     describe(tmp_path, "harmless", "other")
     monkeypatch.syspath_prepend(tmp_path)
     assert list(distribution.conflicting_distributions()) == [f"{name} 0.1.0"]
+
+
+def test_hosts_get_no_wheel_while_the_client_has_another_version(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    describe(tmp_path, "flowctl-client", "flowctl")
+    monkeypatch.syspath_prepend(tmp_path)
+    assert list(distribution.conflicting_distributions()) == []
+    with pytest.raises(Refused, match=r"and flowctl-client 0\.1\.0 install the same files"):
+        wheels.own()

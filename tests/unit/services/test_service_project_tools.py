@@ -101,14 +101,15 @@ def assert_no_leak(control: Control) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("flowctl", ["flowctl_cluster", "flowctl_client"])
 def test_uv_takes_a_locked_wheel_from_the_folder_of_the_project(
-    control: Control, project: Path, indexes: Indexes
+    control: Control, project: Path, indexes: Indexes, flowctl: str
 ) -> None:
     shutil.copytree(indexes.folder / "private/own", project / "wheels")
-    wheel(project.parent, "flowctl_cluster")
+    wheel(project.parent, flowctl)
     settings = '[tool.uv]\nfind-links = ["wheels"]\nno-index = true\n[tool.uv.sources]\n'
-    settings += 'flowctl-cluster = {path = "../flowctl_cluster-1.0-py3-none-any.whl"}'
-    write(project, {"pyproject.toml": pyproject("own", "flowctl-cluster", more=settings)})
+    settings += f'{flowctl} = {{path = "../{flowctl}-1.0-py3-none-any.whl"}}'
+    write(project, {"pyproject.toml": pyproject("own", flowctl, more=settings)})
     uv_lock(project, indexes)
     apply(control, project)
     allowed = replace(control.settings, allowed_sources=("project", "pypi:own"))
@@ -292,6 +293,7 @@ def test_standard_metadata_may_name_local_packages(
 ) -> None:
     shutil.copytree(indexes.folder / "private/own", project / "my wheels")
     needs = ("common[more] @ file:libs/common", "flowctl-cluster @ file:///nowhere")
+    needs += ("flowctl-client @ git+file:///nowhere#subdirectory=.ci/client",)
     more = (
         'optional-dependencies = {more = ["own @ file:../../my%20wheels/own-1.0-py3-none-any.whl"]}'
     )
@@ -324,13 +326,19 @@ def test_pip_reads_its_options_and_a_login_from_a_secret(
     control: Control, project: Path, indexes: Indexes
 ) -> None:
     indexes.add("private", "base", "0.5")
-    indexes.add("private", "plugin", "1.0", "Requires-Dist: flowctl-cluster[api]")
+    indexes.add(
+        "private",
+        "plugin",
+        "1.0",
+        "Requires-Dist: flowctl-cluster[api]",
+        "Requires-Dist: flowctl-client",
+    )
     direct = indexes.add("files", "direct", "1.0").relative_to(indexes.folder)
     write(indexes.folder, {"c.txt": "top==1.0"})
     private = indexes.url.replace("//", f"//{USER}:${{TOKEN}}@") + "/private"
     files = {
         "requirements.txt": f"--pre --extra-index-url {private}\n-c {indexes.url}/c.txt\n-r more/a.txt",
-        "more/a.txt": f"plugin\ndirect @ {indexes.url}/{direct}?token=${{TOKEN}}\n-e .[all]\nflowctl-cluster==99",
+        "more/a.txt": f"plugin\ndirect @ {indexes.url}/{direct}?token=${{TOKEN}}\n-e .[all]\nflowctl-cluster==99\nflowctl-client==99",
         "pyproject.toml": pyproject(more='optional-dependencies = {all = ["top"]}'),
     }
     apply(control, write(project, files))
@@ -426,9 +434,8 @@ def test_poetry_installs_with_and_without_its_lock_file(
     settings = '[tool.poetry.dependencies]\nown = {source = "corp"}\n'
     source = '[[tool.poetry.source]]\nname = "{}"\nurl = "{}"\npriority = "{}"\n'.format
     settings += source("corp", f"{indexes.url}/private", "explicit")
-    write(
-        project, {"pyproject.toml": pyproject("orm[pg]", "own", "flowctl-cluster", more=settings)}
-    )
+    needs = ("orm[pg]", "own", "flowctl-cluster", "flowctl-client")
+    write(project, {"pyproject.toml": pyproject(*needs, more=settings)})
     apply(control, project)
     login = {"POETRY_HTTP_BASIC_CORP_USERNAME": USER}
     keys = with_secret(control, "POETRY_HTTP_BASIC_CORP_PASSWORD", **login)

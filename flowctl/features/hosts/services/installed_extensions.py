@@ -14,6 +14,7 @@ from collections.abc import Iterable
 from importlib import metadata
 from pathlib import Path
 
+from flowctl.base.distributions import CLIENT
 from flowctl.errors import Refused
 
 _GROUPS = "flowctl."
@@ -29,7 +30,7 @@ def copy_extensions(earlier: Path, target: Path) -> list[str]:
         Refused: one has no list of its files, or was compiled for another Python.
     """
     old = _packages(earlier)
-    present = _packages(target)
+    present = {*_packages(target), CLIENT}  # its files would replace those of the new release
     waiting = [name for name, package in old.items() if _is_extension(package)]
     copied: list[str] = []
     while waiting:

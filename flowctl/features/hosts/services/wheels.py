@@ -37,11 +37,13 @@ def own() -> Wheel:
     """Return a wheel of this flowctl.
 
     Raises:
-        Refused: it runs without being installed.
+        Refused: it runs without being installed, or flowctl-client has another version.
     """
     installed = distribution.find_installed()
     if installed is None:
         raise Refused("this flowctl is not installed", remedy=distribution.REINSTALL)
+    if mismatch := distribution.version_mismatch():  # its files may need other dependencies
+        raise Refused(mismatch, remedy=distribution.REINSTALL_BOTH)
     root = Path(flowctl.__file__).parents[1]
     data = f"{_escape_name(installed)}-{flowctl.__version__}.data/data/share/flowctl/systemd"
     files = {name: text for package in _OWN for name, text in _tree(root, package)}

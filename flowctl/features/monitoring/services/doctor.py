@@ -146,7 +146,9 @@ def _python(_control: Control) -> Iterator[Finding]:
 
 
 def _installation(_control: Control) -> Iterator[Finding]:
-    """Warn of other distributions whose removal would delete files of this one."""
+    """Warn of other distributions that replace or, when removed, delete files of this one."""
+    if mismatch := distribution.version_mismatch():
+        yield Finding("installation", Severity.WARNING, mismatch, distribution.REINSTALL_BOTH)
     for other in distribution.conflicting_distributions():
         text = f'another distribution installs the same programs: "{other}"'
         remedy = f"pip uninstall {other.split()[0]}; then {distribution.REINSTALL}"

@@ -40,6 +40,13 @@ def test_extensions_are_copied_with_what_only_they_need(tmp_path: Path) -> None:
     ]  # fmt: skip
 
 
+def test_the_client_that_an_extension_requires_is_not_copied(tmp_path: Path) -> None:
+    old, new = (tmp_path / name / "python3.11/site-packages" for name in ("old", "new"))
+    install(old, "racks", "flowctl-client", is_extension=True)
+    install(old, "flowctl_client")
+    assert copy_extensions(old, new) == ["racks"]
+
+
 def test_what_was_compiled_for_another_python_is_refused(tmp_path: Path) -> None:
     old = tmp_path / "old/python3.11/site-packages"
     install(old, "racks", is_extension=True, suffix=".so")
