@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import replace
 from typing import Any
 
 from flowctl.client.threads import in_thread
 from flowctl.errors import InvalidInput
-from flowctl.model.addresses import address_of
+from flowctl.model.addresses import address_of, name_in_prefix, queue_prefix
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.run_queries import RunFilter, parse_statuses
 from flowctl.model.calls.tags import selector
@@ -41,6 +42,19 @@ class RunClient:
         self._opening = opening
         self._untyped_handle = untyped_handle
 
+    @contextmanager
+    def _open(self) -> Iterator[Control]:
+        """Give the cluster with the present name of the app selected; it may have been renamed.
+
+        Raises:
+            NotFound: the app is not applied; an empty result would hide that.
+        """
+        with self._opening() as control:
+            former = queue_prefix(control.settings.network)
+            network = name_in_prefix(control.store.renaming.history().present(former))
+            control.store.flows.network(network)
+            yield replace(control, settings=replace(control.settings, network=network))
+
     def list_runs(self, tags: Tags | None, status: str | Iterable[str], limit: int) -> list[Run]:
         """Return the newest runs."""
         if limit < 1:
@@ -49,7 +63,7 @@ class RunClient:
             statuses=parse_statuses([status] if isinstance(status, str) else status),
             calls=CallFilter(tags=selector(tags)),
         )
-        with self._opening() as control:
+        with self._open() as control:
             page = run_list.newest(control, run_filter, limit)
         for note in page.notes:
             log.warning("%s", note)
@@ -63,7 +77,7 @@ class RunClient:
 
     def cancel_runs(self, tags: Tags, force: bool) -> list[str]:
         """Cancel the tagged work, and return the IDs of its runs."""
-        with self._opening() as control:
+        with self._open() as control:
             cancelled = tagged_cancellations.cancel_own_work(control, selector(tags), force=force)
         if workers := sorted({worker for run in cancelled for worker in run.unconfirmed}):
             warn_sender(f"these workers have not confirmed the cancellation: {', '.join(workers)}")
@@ -71,7 +85,7 @@ class RunClient:
 
     def delete_calls(self, tags: Tags, force: bool) -> DeletedCalls:
         """Delete the records of the tagged work that has ended."""
-        with self._opening() as control:
+        with self._open() as control:
             return tagged_deletions.delete(control, selector(tags), force=force)
 
     def id_of_key(self, task: Task[..., Any], key: str) -> str:
@@ -79,7 +93,8 @@ class RunClient:
         if problem := sending.describe_invalid_key(key):
             raise InvalidInput(problem)
         with self._opening() as control:
-            socket = sockets.find(control, address_of(control.settings.network, task.socket))
+            address = address_of(control.settings.network, task.socket)
+            socket = sockets.find(control, sockets.present_address(control, address))
             (first,) = call_ids(socket.scope_of_keys, key, [0])
             return control.store.traffic.keys.present(socket.network, [first])[first]
 

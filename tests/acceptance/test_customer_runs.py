@@ -142,3 +142,18 @@ def test_a_tenant_is_removed_during_the_monthly_run(cluster: Cluster, shop: Any)
         tables = control.store.dump()
     assert {name for name, rows in tables.items() if "leaving" in repr(rows)} == {"journal"}
     assert cluster.invoke("cancel", "0123456789abcdef" * 2).returncode == exit_codes.NOT_FOUND
+
+
+def test_a_program_with_the_former_name_of_the_app_finds_its_runs(
+    cluster: Cluster, shop: Any
+) -> None:
+    """This test is the last, because it renames the app."""
+    tag = {"tenant": "moving"}
+    earlier = shop.bill.options(delay="3d", key="earlier").send("moving")
+    cluster.flowctl("rename", "app", "customers", "clients", "-y")
+    later = shop.bill.options(delay="3d").send("moving")
+    assert shop.bill.handle(key="earlier") == earlier
+    assert {run.id for run in shop.app.list_runs(tag)} == {earlier.id, later.id}
+    assert set(shop.app.cancel_runs(tag)) == {earlier.id, later.id}
+    until(lambda: not shop.app.delete_calls(tag).open_runs, "the cancelled runs have ended")
+    assert shop.app.list_runs(tag) == []

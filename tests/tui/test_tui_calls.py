@@ -6,7 +6,7 @@ from datetime import timedelta
 import pytest
 from msgspec.structs import replace
 
-from flowctl.model.calls.inputs import keep
+from flowctl.model.calls.inputs import StoredInput, keep
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
@@ -324,3 +324,20 @@ def test_an_edit_hides_the_unset_fields_and_sets_the_changed_one(ran: Home) -> N
     ran.play(play)
     (message,) = queues.peek(ran.control, "shop.mail.do")
     assert message.body == b'{"cc": null, "to": "me", "$flowctl_unset": ["cc"]}'
+
+
+@pytest.mark.slow
+def test_a_text_in_the_input_selects_calls(ran: Home) -> None:
+    wanted = stores.finished_commit("d" * 32, socket="mail.do")
+    wanted.given = StoredInput('{"to": "Ann Lee"}', "application/json")
+    ran.control.store.traffic.recorder.commit([wanted])
+
+    async def play(screen: Screen) -> None:
+        await screen.press("9", "\\")
+        await screen.until_shows("4 calls")
+        screen.main_screen.view.search('input="Ann Lee"')
+        await screen.until_shows("searched the inputs of all 4")
+        assert [row.name for row in screen.main_screen.view.grid.rows] == ["d" * 32]
+        assert screen.main_screen.view.command() == "flowctl ls calls --input 'Ann Lee'"
+
+    ran.play(play)

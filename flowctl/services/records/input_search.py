@@ -79,5 +79,5 @@ def _describe(searched: int, unreadable: int, stopped_at: datetime | None, now: 
             f"for older calls add --before {stopped_at.isoformat()}"
         )
     if unreadable:
-        note += f"; {unreadable:,} of them could not be searched (hidden, large or binary inputs)"
+        note += f"; {unreadable:,} of them could not be searched (hidden, large or missing inputs)"
     return note

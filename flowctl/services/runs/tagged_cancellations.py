@@ -9,7 +9,7 @@ rules.
 from __future__ import annotations
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from contextlib import suppress
 
 from msgspec import Struct
@@ -218,13 +218,21 @@ def unread_warning(control: Control, selector: Selector, runs: Sequence[OpenRun]
         depths = backlog.depths(control, sockets)
         waiting = {sockets[queue]: depth.ready + depth.delayed for queue, depth in depths.items()}
         known_queued_runs = sum(not run.calls for run in runs)
-        if sum(waiting.values()) > known_queued_runs:
+        unknown = sum(waiting.values()) - known_queued_runs
+        if unknown > 0 and unknown > sum(_count_known_steps(control, run, sockets) for run in runs):
             tasks = first_of(sorted(name for name, count in waiting.items() if count))
             return (
                 f"waiting calls of {tasks} are not cancelled if only their input has the tag and "
                 "a task or a schedule has sent them; cancel these by their IDs"
             )
     return ""
+
+
+def _count_known_steps(control: Control, run: OpenRun, queues: Container[str]) -> int:
+    """Count the calls of a run that wait in these queues, and whose tags are on record."""
+    known = {call_id for _, call_id in control.store.tags.receivers(run.id)}
+    sent = control.store.traffic.runs.unrecorded(run.id)
+    return sum(call.queue in queues and call.id in known for call in sent)
 
 
 def _combined(first: OpenRun, second: OpenRun) -> OpenRun:

@@ -110,11 +110,12 @@ class CanvasFailures:
 
         A map that is itself among the calls ends with them instead.
         """
+        ending = set(calls)
         return [
             breakage
             for breakage in self.breakages((), calls)
             if (canvas := omitting_canvas(self._rows, breakage.pointer))
-            and canvas.tree.id not in calls
+            and canvas.tree.id not in ending
             and not self._rows.has_failure(breakage.cause, ())  # it only fails with its own steps
         ]
 

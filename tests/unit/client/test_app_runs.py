@@ -126,10 +126,13 @@ def test_a_given_up_item_is_omitted(flow: LocalFlow) -> None:
 
 
 @on_sqlite
-def test_an_item_that_no_worker_has_received_is_found(flow: LocalFlow) -> None:
+def test_an_item_that_no_worker_has_received_is_found(
+    flow: LocalFlow, caplog: pytest.LogCaptureFixture
+) -> None:
     flow.pause()
     month = (notify.map(TENANTS, omit_cancelled=True) | summarize).send()
     assert app.cancel_runs(B) == [month.id]
+    assert "are not cancelled" not in caplog.text
     flow.resume()
     assert month.result() == "a,c"
 

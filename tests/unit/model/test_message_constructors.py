@@ -51,6 +51,7 @@ def test_a_child_inherits_all_other_fields() -> None:
 def test_each_option_of_a_send_sets_its_field() -> None:
     options = structs.asdict(FULL_OPTIONS)
     del options["key"], options["delay"], options["is_checked"], options["lifetime"]
+    del options["restart_failed"]
     assert Message.first(CallId("c1"), VALUE, FULL_OPTIONS) == Message(
         b"text", "text/plain", id="c1", keyed=True, **options
     )
@@ -65,7 +66,7 @@ def test_a_first_message_without_options_starts_a_run() -> None:
 def test_options_have_the_types_and_defaults_of_their_fields() -> None:
     declared = {field.name: (field.type, field.default) for field in structs.fields(Message)}
     for field in structs.fields(SendOptions):
-        if field.name not in ("key", "delay", "run_id", "is_checked", "lifetime"):
+        if field.name not in ("key", "delay", "run_id", "is_checked", "lifetime", "restart_failed"):
             assert declared[field.name] == (field.type, field.default)
 
 
