@@ -23,6 +23,7 @@ SECTIONS = {
     "Events": ("Event",),
     "Run-time schedules": ("UnsavedSchedule", "Schedules", "ScheduleSummary"),
     "Compositions": ("Composition", "Chain", "Failure", "parallel", "pipeline"),
+    "Runs": ("Run", "DeletedCalls"),
     "Results and errors": ("Handle", "RunSummary", "Parts", "FlowError", "CallFailed", "TimedOut"),
     "Networks": ("Flow", "LocalFlow", "funnel", "segment"),
 }

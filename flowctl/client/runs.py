@@ -10,11 +10,10 @@ from typing import Any
 
 from flowctl.client.threads import in_thread
 from flowctl.errors import InvalidInput
-from flowctl.model.addresses import address_of, name_in_prefix, queue_prefix
+from flowctl.model.addresses import address_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.run_queries import RunFilter, parse_statuses
 from flowctl.model.calls.tags import selector
-from flowctl.model.ids import call_ids
 from flowctl.model.listed_runs import ListedRun
 from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.tasks import sending
@@ -24,6 +23,8 @@ from flowctl.portable.tasks.pending_approvals import Tags
 from flowctl.portable.tasks.runs import DeletedCalls, Run
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
+from flowctl.services.object_names import present_scope
+from flowctl.services.records import keys
 from flowctl.services.runs import run_list, tagged_cancellations, tagged_deletions
 
 log = logging.getLogger("flowctl")
@@ -50,9 +51,7 @@ class RunClient:
             NotFound: the app is not applied; an empty result would hide that.
         """
         with self._opening() as control:
-            former = queue_prefix(control.settings.network)
-            network = name_in_prefix(control.store.renaming.history().present(former))
-            control.store.flows.network(network)
+            network = present_scope(control)
             yield replace(control, settings=replace(control.settings, network=network))
 
     def list_runs(self, tags: Tags | None, status: str | Iterable[str], limit: int) -> list[Run]:
@@ -95,8 +94,7 @@ class RunClient:
         with self._opening() as control:
             address = address_of(control.settings.network, task.socket)
             socket = sockets.find(control, sockets.present_address(control, address))
-            (first,) = call_ids(socket.scope_of_keys, key, [0])
-            return control.store.traffic.keys.present(socket.network, [first])[first]
+            return keys.id_of_key(control, socket, key)
 
     async def in_thread(self, operation: Callable[..., Any], *arguments: Any) -> Any:
         """Return the result of one of the other methods, without blocking the event loop."""

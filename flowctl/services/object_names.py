@@ -18,7 +18,7 @@ from flowctl.base.text.environments import (
 )
 from flowctl.base.text.formatting import first_of
 from flowctl.errors import FlowError, InvalidInput, NotFound
-from flowctl.model.addresses import has_network, split_name
+from flowctl.model.addresses import has_network, name_in_prefix, queue_prefix, split_name
 from flowctl.model.networks.naming import nearest
 from flowctl.services.control import Control
 
@@ -48,6 +48,17 @@ def split(control: Control, text: str) -> NameInNetwork:
 def scope(control: Control, network: str = "") -> str:
     """Return the network that a listing is limited to; empty means all."""
     return in_environment(network, control.environment) or control.settings.network
+
+
+def present_scope(control: Control) -> str:
+    """Return the present name of the selected network, which may have been renamed.
+
+    Raises:
+        NotFound: there is no such network.
+    """
+    network = name_in_prefix(control.store.renaming.history().present(queue_prefix(scope(control))))
+    control.store.flows.network(network)
+    return network
 
 
 def has_only_gathers(control: Control, network: str) -> bool:

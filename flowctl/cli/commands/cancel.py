@@ -19,13 +19,13 @@ from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Tagged, Yes
 from flowctl.cli.frame.session import Session, session_of
-from flowctl.errors import FlowError, InvalidInput, NotFound, Unavailable
+from flowctl.errors import FlowError, InvalidInput, Unavailable
 from flowctl.model.calls.call_queries import Cancelled
 from flowctl.model.calls.tags import selector
 from flowctl.model.ids import CallId
 from flowctl.output.render.basics.table import builtin
 from flowctl.output.render.calls.cancellations import cancelled_call, describe_cancellation
-from flowctl.services.calls import cancellations, outcomes
+from flowctl.services.calls import cancellations
 from flowctl.services.control import Control
 from flowctl.services.runs import run_cancellations, tagged_cancellations
 from flowctl.services.runs.tagged_cancellations import OpenRun
@@ -140,29 +140,18 @@ def _request(control: Control, name: str, *, whole: bool) -> CallId | Cancelled 
         return error
 
 
-def _refuse_unknown(control: Control, kind: str, id_: str) -> None:
-    """Raise `NotFound` if a complete search finds no record and no message with a cancelled ID."""
-    if control.store.tags.known_runs([id_]) or control.store.traffic.runs.state(id_):
-        return
-    # Twice, because a worker may have taken the message during the first search.
-    missing = outcomes.MissingCall([CallId(id_)])
-    if missing.is_unknown(control) and missing.is_unknown(control):
-        message = f"{kind} {id_} is neither queued nor on record; if it arrives, it will not start"
-        raise NotFound(kind, id_, message=message, remedy="check the ID: flowctl ls calls")
-
-
 def _report(
     session: Session, control: Control, requested: CallId | Cancelled, silent: tuple[str, ...]
 ) -> None:
     if isinstance(requested, Cancelled):
         if not (requested.may_have_run or requested.unconfirmed or requested.canvases):
-            _refuse_unknown(control, "run", requested.run_id)
+            run_cancellations.refuse_unknown(control, "run", requested.run_id)
         message = describe_cancellation(requested)
         show_done(session.flags, "run", requested.run_id, message, builtin(requested))
         return
     ended = cancellations.outcome(control, requested, silent)
     if not (ended.call or ended.may_have_run or ended.unconfirmed):
-        _refuse_unknown(control, "call", ended.id)
+        run_cancellations.refuse_unknown(control, "call", ended.id)
     record = builtin(ended.call) if ended.call else {}
     document = {
         **record,

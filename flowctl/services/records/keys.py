@@ -41,6 +41,12 @@ def latest_ids(control: Control, network: str, key: str, ids: Sequence[CallId]) 
     return [present[id_] for id_ in ids]
 
 
+def id_of_key(control: Control, socket: Socket, key: str) -> CallId:
+    """Return the ID of the latest call of a socket with a key, whether or not it was sent."""
+    (first,) = call_ids(socket.scope_of_keys, key, [0])
+    return control.store.traffic.keys.present(socket.network, [first])[first]
+
+
 def ids_of_send(
     control: Control,
     socket: Socket,

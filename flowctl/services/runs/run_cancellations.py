@@ -13,8 +13,10 @@ from msgspec.structs import replace
 from flowctl.errors import FlowError, NotFound, Unavailable
 from flowctl.model.calls.call_queries import Cancelled
 from flowctl.model.calls.runs import RunStatus
+from flowctl.model.ids import CallId
 from flowctl.planning import tagged_calls
 from flowctl.services.calls import calls, cancellations, run_states
+from flowctl.services.calls.outcomes import MissingCall
 from flowctl.services.control import Control
 from flowctl.services.runs import removed_failures
 
@@ -64,6 +66,17 @@ def request_open_run(control: Control, name: str) -> Cancelled:
             return Cancelled(run_id=state.id, calls=0, values=0, canvases=0, was_done=True)
     requested = cancellations.request_run(control, name)
     return replace(requested, only_in=cancellations.check_reach(control, "run", requested.run_id))
+
+
+def refuse_unknown(control: Control, kind: str, id_: str) -> None:
+    """Raise `NotFound` if a complete search finds no record and no message with a cancelled ID."""
+    if control.store.tags.known_runs([id_]) or control.store.traffic.runs.state(id_):
+        return
+    # Twice, because a worker may have taken the message during the first search.
+    missing = MissingCall([CallId(id_)])
+    if missing.is_unknown(control) and missing.is_unknown(control):
+        message = f"{kind} {id_} is neither queued nor on record; if it arrives, it will not start"
+        raise NotFound(kind, id_, message=message, remedy="check the ID: flowctl ls calls")
 
 
 def run_outcomes(

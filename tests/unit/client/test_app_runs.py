@@ -12,7 +12,6 @@ from flowctl import LocalFlow, parallel
 from flowctl.errors import Refused
 from flowctl.services.calls import failed_calls
 from flowctl.services.runs import removed_failures
-from tests.advice import run_command
 from tests.billing_app import (
     BROKEN,
     DONE,
