@@ -80,6 +80,10 @@ class Agent:
             self._revision = revision
             self._announcer.wake()
 
+    def wake_daemons(self) -> None:
+        """Wake all daemons soon; the scheduler here does not look for new schedules by itself."""
+        self._announcer.wake()
+
     def close(self) -> None:
         for name in self._modules:
             sys.modules.pop(name, None)

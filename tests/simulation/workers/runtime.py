@@ -166,6 +166,9 @@ class SteppedRuntime:
             self._sender = self._threads.start(self._user, self._send, is_punctual=True)
 
     def _run_schedule(self) -> None:
+        if self._trial.flow.has_keyed_schedule:
+            self._trial.start()
+            self._agent.wake_daemons()
         end = self._clock.seconds + SCHEDULE_PERIODS * SIMULATED["period"]
         while self._clock.seconds < end:
             if not self._work():
