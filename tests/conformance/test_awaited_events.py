@@ -13,7 +13,9 @@ import pytest
 from flowctl import CallFailed, LocalFlow
 from flowctl.errors import InvalidArguments, NotFound, Refused
 from flowctl.model.calls.approvals import Verdict
-from flowctl.services.calls import approvals
+from flowctl.model.cluster.retention import Age
+from flowctl.services.calls import approvals, replays
+from flowctl.services.records import retention
 from flowctl.services.waits import waits
 from tests.event_app import Bank, Extension, Payment, app, book, dun, extended, paid, review, trial
 from tests.scoped_app import flow, retry
@@ -183,3 +185,34 @@ def test_a_wait_is_no_approval(flow: LocalFlow) -> None:
         review.approve("a" * 32)
     assert "waits for an event" in waits.explain(control, [wait])[wait.id]
     assert "under the name B; timeout in " in waits.explain(control, [wait])[wait.id]
+
+
+def test_waits_and_kept_events_outlast_retention(flow: LocalFlow) -> None:
+    dunning, event = dun.send("B"), paid.send(NINE)
+    retention.collect(flow._control, [Age(kind="calls", seconds=0)])
+    paid.send(Payment("B", Decimal(2)))
+    later = dun.send("A")
+    assert (dunning.result(), later.result(), event.result()) == ("paid 2", "paid 9", later.id)
+
+
+def test_a_replayed_run_waits_for_a_new_event(local: LocalFlow) -> None:
+    first, event = dun.send("A"), paid.send(NINE)
+    control = local._control.for_user("python")
+    replays.replay(control, first.id)
+    local.resume()
+    assert held(local) == {"events.wait_for_paid@event": 1}
+    replays.replay(control, event.id)
+    local.resume()
+    assert (local.results(dun), held(local)) == (["paid 9", "paid 9"], {})
+
+
+def test_a_kept_event_is_cancelled_and_deleted_by_its_tag(local: LocalFlow) -> None:
+    paid.send(NINE)
+    app.cancel_runs({"invoice": "A"})
+    assert (held(local), app.delete_calls({"invoice": "A"}).count) == ({}, 1)
+
+
+def test_a_cancelled_event_can_be_sent_again(local: LocalFlow) -> None:
+    paid.send(NINE).cancel()
+    paid.send(NINE)
+    assert dun.call("A") == "paid 9"
