@@ -61,7 +61,7 @@ def _restarted(seed: int) -> Flow:
     """Return a combined flow whose keys start again. By its seed it is disturbed, or on stepped workers."""
     flow = draw_failing(seed)
     flow = with_disturbances(flow) if seed % 3 == 2 else flow
-    return with_restarts(with_cluster(flow) if seed % 4 == 0 else flow)
+    return with_restarts(with_cluster(flow) if seed % 4 == 1 else flow)
 
 
 SERIES: dict[str, Callable[[int], Flow]] = {

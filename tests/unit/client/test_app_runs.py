@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from random import Random
 from typing import Any
 
 import pytest
@@ -153,3 +154,24 @@ def test_maps_that_cannot_omit_an_item_are_refused() -> None:
         parallel(bill, charge).map(TENANTS, omit_cancelled=True)
     with pytest.raises(TypeError, match="has a Failure in the place"):
         bill.map(TENANTS, on_failure="keep", omit_cancelled=True)  # type: ignore[call-overload]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(8))
+def test_items_are_omitted_in_any_order_of_delivery(seed: int) -> None:
+    random = Random(seed)
+    tenants = list("abcdef")
+    cancelled = random.sample(tenants, random.randint(1, len(tenants)))
+    DONE.clear()
+    BROKEN.clear()
+    with LocalFlow(seed=seed) as local:
+        item = random.choice([bill, bill | charge, (bill | charge).catch(undo)])
+        month = (item.map(tenants, omit_cancelled=True) | summarize).send()
+        for tenant in cancelled:
+            if random.random() < 0.5:  # the cancellations then take effect together
+                local.pause()
+            app.cancel_runs({"tenant": tenant})
+        local.resume()
+        assert month.result() == ",".join(sorted(set(tenants) - set(cancelled)))
+        assert set(DONE).isdisjoint(cancelled)
+        assert month.run_summary().has_ended
