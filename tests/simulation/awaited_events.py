@@ -73,6 +73,11 @@ class EventFlow(Flow):
 
     event_acts: list[EventAct] = field(default_factory=list)
 
+    def describe(self) -> str:
+        """Return its recipe, and its waits and events."""
+        recipe = f"network: {HOME}\nprocessors: {json.dumps(RECIPE['processors'])}"
+        return "\n".join([recipe, *map(str, self.event_acts)])
+
 
 def draw_events(seed: int, *, on_workers: bool = False) -> EventFlow:
     """Return a flow without functions. A local one has operations if its seed is odd."""

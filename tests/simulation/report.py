@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
 from tests.simulation import histories, known_faults, local
+from tests.simulation.awaited_events import EventFlow
 from tests.simulation.course import Outcome
 from tests.simulation.graph import Flow
 from tests.simulation.laws import Violation
@@ -69,11 +70,11 @@ def command(kind: str, seed: int) -> str:
 
 def failure_text(outcome: Outcome) -> str:
     """Return the laws that a flow breaks, and its recipe."""
+    flow = outcome.flow
     return "\n".join(
         [
             *(f"{law}: {detail}" for law, detail in outcome.violations[:3]),
-            describe(outcome.flow),
-            *map(str, getattr(outcome.flow, "event_acts", ())),
+            flow.describe() if isinstance(flow, EventFlow) else describe(flow),
             *(f"at moment {moment}: {name}" for moment, name in outcome.flow.operations),
             *(f"after {lines} lines: {name}" for lines, name in outcome.flow.disturbances),
         ]
