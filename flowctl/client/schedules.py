@@ -8,11 +8,10 @@ from datetime import datetime
 from functools import partial
 from typing import Any, TypeVar
 
-from flowctl.client.session import ClientSession
 from flowctl.client.threads import in_thread
 from flowctl.client.values import arguments, value_of
 from flowctl.errors import InvalidArguments, InvalidInput
-from flowctl.model.addresses import name_in_prefix, queue_prefix, socket_of
+from flowctl.model.addresses import socket_of
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
@@ -106,13 +105,6 @@ class ScheduleClient:
             paused=schedule.paused,
             next_at=due and due.astimezone(zone_of(schedule)),
         )
-
-
-def present_network(session: ClientSession) -> str:
-    """Return the name that the network of a session has now; raises `NotFound`."""
-    store = session.control.store
-    prefix = store.renaming.history().present(queue_prefix(session.settings.network))
-    return store.flows.network(name_in_prefix(prefix)).name
 
 
 def _payload(task: Task[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> str:

@@ -144,14 +144,16 @@ class ClusterDispatcher(Dispatcher):
 
     def schedule_client(self, app: App, task: Task[..., Any] | None) -> ScheduleClient:
         """Return the object that manages the run-time schedules of an app, or of one task."""
-        from flowctl.client.schedules import ScheduleClient, present_network  # few senders need it
+        from flowctl.client.schedules import ScheduleClient  # few senders need them
+        from flowctl.services.calls import keyed_schedules
 
         @contextmanager
         def opening() -> Iterator[tuple[Control, str, Socket | None]]:
             session = self._session(app)
-            session.control.store.check_compatible()  # a sender also accepts an older schema
+            keyed_schedules.require_table(session.control)
             if task is None:
-                yield session.control, present_network(session), None
+                network = keyed_schedules.present_network(session.control, session.settings.network)
+                yield session.control, network, None
                 return
             session.forget()  # a schedule under a former name would be stranded
             socket = _find(session, task)

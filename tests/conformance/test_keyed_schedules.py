@@ -182,6 +182,7 @@ def test_schedules_follow_a_move_and_renamings(control) -> None:
     assert fire(control, cron) == 0
     assert fire(control, cron, 60) == 1
     assert tenants(control, "saas.slow.report") == ["acme"]
+    assert keyed_schedules.present_network(control, "shop") == "saas"
     assert backfills.request(control, "report:acme", "90s").covered == 2
 
 

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from flowctl.errors import Denied, InvalidInput, StateDenied
-from flowctl.model.addresses import QueueName, network_of, socket_of
+from flowctl.model.addresses import QueueName, name_in_prefix, network_of, queue_prefix, socket_of
 from flowctl.model.calls.messages import ObjectPayload, Payload
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import Socket
@@ -92,6 +92,17 @@ def delete(control: Control, only: ScheduleFilter) -> int:
     """Delete schedules of one network, and return their number."""
     _may_change(control, only)
     return control.store.schedules.delete(only)
+
+
+def require_table(control: Control) -> None:
+    """Raise `SchemaMismatch` on an older schema, which a sender otherwise accepts."""
+    control.store.check_compatible()
+
+
+def present_network(control: Control, name: str) -> str:
+    """Return the name that a network has now; raises `NotFound`."""
+    prefix = control.store.renaming.history().present(queue_prefix(name))
+    return control.store.flows.network(name_in_prefix(prefix)).name
 
 
 def check_key(key: object) -> None:
