@@ -201,6 +201,15 @@ def test_a_removed_task_strands_its_schedules_until_it_returns(control) -> None:
     assert schedules.delete_all(control, "report:*") == 1
 
 
+def test_a_new_network_does_not_inherit_the_schedules_of_a_deleted_one(control) -> None:
+    save(control, "acme")
+    control.store.flows.delete_network("shop", purge=False)
+    (warning,) = affected_schedules.deletion_warnings(control, "shop")
+    assert "deletes 1 run-time schedule" in warning
+    stores.apply(control.store, shop("report"))
+    assert control.store.schedules.count(ScheduleFilter()) == 0
+
+
 def test_a_plan_counts_the_schedules_whose_arguments_break(control) -> None:
     save(control, "a")
     save(control, "b", payload='{"tenant": 7}')

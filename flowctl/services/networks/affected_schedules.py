@@ -36,6 +36,15 @@ def stranding_warnings(control: Control, changes: Changes) -> Iterator[str]:
             )
 
 
+def deletion_warnings(control: Control, network: str) -> Iterator[str]:
+    """Yield a warning if a new network takes the name of a deleted one that left schedules."""
+    if count := control.store.schedules.count(ScheduleFilter(network=network)):
+        yield (
+            f"this deletes {plural(count, 'run-time schedule')} of the deleted app {network};"
+            " to keep them, return that app with `flowctl undo` first"
+        )
+
+
 def misfit_warning(
     control: Control, queue: QueueName, parameters: Sequence[Argument], *, hides_input: bool
 ) -> str:

@@ -41,6 +41,7 @@ from flowctl.services.control import Control
 from flowctl.services.daemons.host_limits import usable_cores
 from flowctl.services.networks import (
     affected,
+    affected_schedules,
     comments,
     environment_plans,
     operating_state,
@@ -211,6 +212,7 @@ def _notes_on_changes(
     notes += renamed_queues.renaming_notes(changes, spec)
     if changes.new and origin is not Origin.VERSION:
         notes += former_rights.warnings(control, spec.name)
+        notes += affected_schedules.deletion_warnings(control, spec.name)
         notes += renamed_queues.former_name_warnings(control, spec.name)
     if changes.of("socket"):
         from flowctl.services.networks import changed_events

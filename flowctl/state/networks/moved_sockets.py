@@ -83,8 +83,10 @@ def _prepare(database: Database, changes: Changes, *, is_restored: bool) -> None
         _protect_joins(database, changes)
     if changes.of("network", "add") and not is_restored:
         name_changes.forget_former_values(database, queue_prefix(changes.network))
-        is_left = name_changes.is_covered(ScheduleRow.socket, queue_prefix(changes.network))
-        delete_schedules(database, is_left)
+        if count(database, SocketIdentityRow, SocketIdentityRow.network == changes.network):
+            # A deleted network had this name.
+            is_left = name_changes.is_covered(ScheduleRow.socket, queue_prefix(changes.network))
+            delete_schedules(database, is_left)
         deleted_networks.close_records(database, changes.network)
 
 
