@@ -211,7 +211,7 @@ def test_all_lose_power_and_two_return(site: Site, outages: Outages, role: str) 
 
 
 def test_the_last_two_lose_power_and_return(site: Site, outages: Outages) -> None:
-    """Both know that the third stopped earlier, so they need no person."""
+    """Both know that the third stopped earlier, so even RabbitMQ 3 needs no person."""
 
     def cut_one_after_the_other(absent: str, *last: str) -> None:
         site.cut_power(absent)

@@ -28,6 +28,7 @@ POSTGRES: dict[str, object] = {
 TIMER = "flowctl-standby.timer"
 _UNITS = "/etc/systemd/system"
 _SCRIPT = "/usr/local/lib/flowctl-standby.sh"
+_BROKER_SCRIPT = "/usr/local/lib/flowctl-broker.sh"
 _HEADING = "# Written by `flowctl host install`, and again by `flowctl host upgrade`.\n"
 
 COPY_STALE_STANDBY = f"""{_HEADING}\
@@ -41,6 +42,21 @@ count=$(journalctl --quiet --unit patroni --since -30s --until now --output cat 
 [ "$count" -ge 4 ] || exit 0
 echo "<4>this standby is too far behind, and copies the database again"
 exec patronictl -c "$1" reinit --force {NAME} "$2"
+"""
+
+START_LAST_TWO_NODES = f"""{_HEADING}\
+# After a power cut, two nodes of RabbitMQ 3 wait for the third, even if both saw it stop earlier.
+# A single node is paused, so the third has nothing newer. The first of the two then loads its
+# tables, as it would when the third returns. In all other cases, a person must decide.
+[ "$(systemctl is-active rabbitmq-server)" = activating ] || exit 0
+answer=$(timeout 60 rabbitmqctl eval 'Running = mnesia:system_info(running_db_nodes),
+    Absent = mnesia:system_info(db_nodes) -- Running,
+    Stopped = fun(Node) -> erpc:call(Node, mnesia_recover, get_mnesia_downs, []) end,
+    length(Running) == 2 andalso length(Absent) == 1 andalso node() == lists:min(Running)
+        andalso lists:all(fun(Node) -> Absent -- Stopped(Node) == [] end, Running)
+        andalso mnesia:table_info(rabbit_durable_queue, where_to_read) == nowhere
+        andalso rabbit_table:force_load().' 2>&1)
+[ "$answer" != ok ] || echo "<4>RabbitMQ starts without the member that had stopped earlier"
 """
 
 
@@ -66,12 +82,14 @@ Wants={TIMER}
 OOMPolicy=continue
 """,
         _SCRIPT: COPY_STALE_STANDBY,
+        _BROKER_SCRIPT: START_LAST_TWO_NODES,
         f"{_UNITS}/flowctl-standby.service": f"""{_HEADING}\
 [Unit]
-Description=flowctl standby: copies the database again if it is too far behind
+Description=flowctl standby: copies a stale database again, and starts a waiting RabbitMQ
 
 [Service]
 Type=oneshot
+ExecStart=/bin/sh {_BROKER_SCRIPT}
 ExecStart=/bin/sh {_SCRIPT} {patroni_file} {name}
 TimeoutStartSec=120
 SyslogLevel=notice
