@@ -23,6 +23,7 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.queues import queues
 from flowctl.state.calls import commit as commits
 from flowctl.state.calls import run_rows
+from flowctl.state.db.bulk_sql import non_empty
 from flowctl.state.db.drivers import Mode
 from flowctl.state.db.rows import insert
 from flowctl.state.db.traffic_tables import FireRow, SchedulerRow
@@ -158,9 +159,10 @@ def test_the_migration_notices_a_return_to_0_6_0(unmigrated: Control, has_rows: 
     check_twice(control)
     if not has_rows:
         DrainWatch(control).check()
-    assert bool(control.store.dump()["previous_queue"]) is has_rows
-    now = control.clock.now()
     database = control.store.scheduling.database
+    tables = database.run(lambda: non_empty(database, ["previous_queue"]), Mode.SNAPSHOT)
+    assert bool(tables) is has_rows
+    now = control.clock.now()
     process = {"holder": "s1#1", "name": "s1", "hostname": "h1", "pid": 7}
     row = process | {"release": "0.6.0", "heartbeat_at": now, "expires_at": now}
     database.run(lambda: insert(database, SchedulerRow, [row]), Mode.WRITE)
