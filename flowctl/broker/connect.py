@@ -23,19 +23,21 @@ def open_broker(
     connect_timeout: float = CONNECT_TIMEOUT,
     passwords: Candidates = tuple,
     is_ordered: Callable[[QueueName], bool] = lambda _queue: False,
+    may_have_delayed: Callable[[], bool] = lambda: True,
 ) -> Broker:
     """Return the broker at `url`; it connects at its first use.
 
     `name` identifies this connection to administrators of the broker. A request fails after
     `connect_timeout` seconds if the broker is unreachable or its file is locked. Reading does not
     change the order in which a consumer receives the messages of a queue that `is_ordered`.
+    RabbitMQ is searched for the delay queues of earlier releases only if it `may_have_delayed`.
 
     Raises:
         Misconfigured: the URL is not supported, or the SQLite library is too old.
     """
     scheme = url.partition(":")[0]
     if scheme in {"amqp", "amqps"}:
-        return _open_rabbit(url, name, connect_timeout, passwords, is_ordered)
+        return _open_rabbit(url, name, connect_timeout, passwords, is_ordered, may_have_delayed)
     if scheme == "embedded":
         return _open_embedded(url, name, connect_timeout)
     raise Misconfigured(
@@ -76,10 +78,16 @@ def _open_rabbit(
     connect_timeout: float,
     passwords: Candidates,
     is_ordered: Callable[[QueueName], bool],
+    may_have_delayed: Callable[[], bool],
 ) -> Broker:
     with deferring("asyncio"):  # pika imports it for an adapter that is not used here
         from flowctl.broker.rabbit.broker import RabbitBroker
 
     return RabbitBroker(
-        url, name=name, connect_timeout=connect_timeout, passwords=passwords, is_ordered=is_ordered
+        url,
+        name=name,
+        connect_timeout=connect_timeout,
+        passwords=passwords,
+        is_ordered=is_ordered,
+        may_have_delayed=may_have_delayed,
     )

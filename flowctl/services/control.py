@@ -26,7 +26,7 @@ from flowctl.base.config.settings import Settings
 from flowctl.base.config.ssh_addresses import only_commands
 from flowctl.base.forking import Lock, ProcessBound, notice
 from flowctl.base.text import environments
-from flowctl.errors import Denied, StateUnavailable
+from flowctl.errors import Denied, FlowError, StateUnavailable
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.access import DAEMONS, Account, Right, Role, Token
 from flowctl.model.cluster.journal import Author
@@ -40,6 +40,10 @@ if TYPE_CHECKING:
 
 
 _PASSWORD = re.compile(r"(://[^/\s:@]+:)[^/\s@]+@")
+_TIMERS = 20
+"""The schema version since which delayed messages wait in the database, not in the broker."""
+_FIRST_MIGRATION = 5.0
+"""Seconds in which a new database reaches that version; a slower one is taken for an old one."""
 
 
 class LazyBroker(ProcessBound):
@@ -397,6 +401,7 @@ def _open_broker(
         connect_timeout=connect_timeout,
         passwords=newer,
         is_ordered=partial(priority_broker.is_ordered, store),
+        may_have_delayed=partial(_may_have_delayed, store),
     )
     broker = cast("Broker", priority_broker.PriorityBroker(broker, store, clock))
     if settings.shared:
@@ -406,6 +411,15 @@ def _open_broker(
         if is_by_network(settings.broker) and _are_requests_checked(store):
             return cast("Broker", requested_queues.RequestedQueues(broker, store, clock))
     return broker
+
+
+def _may_have_delayed(store: Store) -> bool:
+    """Return whether a release without timers may have used the cluster; True if unknown."""
+    try:
+        age = store.age_at(_TIMERS)
+    except FlowError:
+        return True
+    return age is None or abs(age) > _FIRST_MIGRATION
 
 
 def _are_requests_checked(store: Store) -> bool:

@@ -141,6 +141,14 @@ class Schema(Repository):
         query = f"SELECT name FROM network WHERE NOT EXISTS ({earlier}) ORDER BY name"
         return [name for (name,) in self.database.execute(query, [version]).fetchall()]
 
+    @reading
+    def age_at(self, version: int) -> float | None:
+        """Return the age of the database at a migration, in seconds; None if that is pending."""
+        mark = self.database.driver.parameter
+        query = f"SELECT version, applied_at FROM {_VERSIONS} WHERE version IN (1, {mark})"
+        times = dict(self.database.execute(query, [version]).fetchall())
+        return (times[version] - times[1]) / 1e6 if version in times else None
+
     @snapshot
     def is_compatible(self) -> bool:
         """Return whether the schema has all that this program needs, and nothing to exclude it."""

@@ -358,6 +358,10 @@ class Store:
         """Return the networks that existed before the migration to a version of the schema."""
         return self._schema.older_networks(version)
 
+    def age_at(self, version: int) -> float | None:
+        """Return the age of the database at a migration, in seconds; None if that is pending."""
+        return self._schema.age_at(version)
+
     def check_schema(self) -> None:
         """Check that the schema version fits this program.
 

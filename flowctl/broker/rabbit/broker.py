@@ -76,7 +76,9 @@ class RabbitBroker:
         connect_timeout: float = LONG_ANSWER,
         passwords: Candidates = tuple,
         is_ordered: Callable[[QueueName], bool] = lambda _queue: False,
+        may_have_delayed: Callable[[], bool] = lambda: True,
     ) -> None:
+        self._may_have_delayed = may_have_delayed
         self._ordered = OrderedQueues(self._read_depths, is_ordered)
         self._connect_timeout = connect_timeout
         name = name or f"flowctl-{new_id()[-8:]}"
@@ -260,7 +262,8 @@ class RabbitBroker:
         names = list(queues)
         # Delayed ones first: one that becomes ready meanwhile would otherwise be missed in both
         # places.
-        self._run(export.export_delayed(frozenset(names), take), LONG_ANSWER)
+        if self._may_have_delayed():
+            self._run(export.export_delayed(frozenset(names), take), LONG_ANSWER)
         for name in names:
             if self._ordered.must_read(name):
                 self._run(export.ready(name, take), LONG_ANSWER)
@@ -276,7 +279,9 @@ class RabbitBroker:
 
     def locate(self, message_id: str, queues: Iterable[QueueName]) -> QueuePosition | None:
         """Return where a message is, as far as that can be determined: see `search`."""
-        return self._run(search.locate(message_id, self._ordered.readable(queues)), LONG_ANSWER)
+        readable = self._ordered.readable(queues)
+        script = search.locate(message_id, readable, with_delayed=self._may_have_delayed())
+        return self._run(script, LONG_ANSWER)
 
     def purge(self, queue: QueueName) -> int:
         """Remove all ready messages and return how many there were."""
@@ -329,7 +334,8 @@ class RabbitBroker:
         """Delete these queues with all of their messages, including delayed ones."""
         names = frozenset(queues)
         self.delete_all(names)
-        self._run(export.export_delayed(names, lambda _copies: None, remove=True), LONG_ANSWER)
+        if self._may_have_delayed():
+            self._run(export.export_delayed(names, lambda _copies: None, remove=True), LONG_ANSWER)
 
     def refusals(self, queues: Sequence[QueueSpec]) -> list[BrokerDenied]:
         """Publish, declare and consume once; return the missing permissions."""

@@ -23,13 +23,17 @@ from flowctl.model.addresses import QueueName
 T = TypeVar("T")
 
 
-def locate(message_id: str, queues: Iterable[QueueName]) -> Script[QueuePosition | None]:
+def locate(
+    message_id: str, queues: Iterable[QueueName], *, with_delayed: bool
+) -> Script[QueuePosition | None]:
     """Return where a message is, in these queues or delayed, as far as this user may read them."""
     for queue in (yield from _nonempty_queues(queues)):
         messages = yield from _if_permitted(admin.peek(queue, MAX_SEARCHED, 0), [])
         for ahead, message in enumerate(messages):
             if message.id == message_id:
                 return QueuePosition(queue=queue, message=message, ahead=ahead)
+    if not with_delayed:
+        return None
     names = (name for level in levels() for name in delay_names(level))
     for queue in (yield from _if_permitted(_nonempty_queues(names), [])):
         if position := (yield from _if_permitted(_search_delayed(message_id, queue), None)):
