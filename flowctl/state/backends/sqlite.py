@@ -326,8 +326,18 @@ class SqliteDriver(Driver):
         ]
 
     def describe(self, cursor: Any) -> str:
-        """Return one line that describes this database."""
+        """Return one line that describes this database, after reading all of its pages.
+
+        Raises:
+            FlowError: the file is damaged.
+        """
         (verdict,) = cursor.execute("PRAGMA quick_check(1)").fetchone()
+        if verdict != "ok":
+            problem = verdict.splitlines()[-1]
+            raise FlowError(
+                f"{self.path} is damaged: {problem}",
+                remedy="flowctl recover, into a new FLOWCTL_HOME",
+            )
         return f"SQLite {sqlite3.sqlite_version} at {self.path}: {verdict}"
 
 
