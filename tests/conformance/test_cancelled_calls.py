@@ -168,6 +168,17 @@ def test_workers_run_exactly_the_calls_that_are_not_found_cancelled(
     assert {message.id for name, message in messages.items() if name not in RAN} == cancelled
 
 
+def test_a_long_listing_finds_the_same_cancelled_calls(shop: LocalFlow) -> None:
+    control = shop._control
+    handle = everything.send()
+    messages = delayed_calls(control).values()
+    run_cancellations.cancel_run(control, handle.id)
+    calls = [Cancellable.of_message(sent, Recipient("orders")) for sent in messages]
+    calls += [Cancellable(f"{n:032x}", Recipient("orders"), f"{n:032x}") for n in range(2_500)]
+    found = control.store.traffic.cancels.find_cancelled(calls)
+    assert set(found) == find_cancelled(control, messages) != set()
+
+
 @pytest.mark.parametrize("has_records", [True, False])
 def test_a_key_protects_what_handlers_send_after_the_cancellation_of_their_run(
     shop: LocalFlow, has_records: bool

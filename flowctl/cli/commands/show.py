@@ -277,7 +277,8 @@ def _list_all_pages(session: Session, control: Control, kind: str, selection: Se
     if kind == "call":  # the database sorts them
         selection = _with_sort(selection, flags.sort or layout.sort)
         sort = ""
-    tables = kinds.whole(control, kind, selection)
+    needs_cells = bool(flags.filter or sort or flags.columns or layout.columns)
+    tables = kinds.whole(control, kind, replace(selection, needs_cells=needs_cells))
     if selection.calls.input_text:
         first = next(tables)
         print_message(flags, first.footer)  # how far the search has read

@@ -39,6 +39,7 @@ class RunStatus(StrEnum):
     UNKNOWN = "unknown"
 
 
+_RANKS = {status: rank for rank, status in enumerate(RunStatus)}
 _REASONS = {
     RunStatus.RUNNING: "running",
     RunStatus.APPROVAL: "waiting for a decision",
@@ -173,7 +174,8 @@ class RunState(Struct, frozen=True, kw_only=True):
         >>> RunState(id="run", waits=(ask,), compositions=1).reason
         '2 calls waiting for a decision at review.ask'
         """
-        parts = [self._describe(status) for status in _REASONS if self.count(status)]
+        statuses = {calls.status for calls in self.waits if calls.count}
+        parts = [self._describe(status) for status in _REASONS if status in statuses]
         if self.compositions and not parts:
             parts.append(NEXT_STEP)
         if self.behind:
@@ -199,7 +201,7 @@ class RunState(Struct, frozen=True, kw_only=True):
 
 def first_status(statuses: Iterable[RunStatus]) -> RunStatus:
     """Return the status of a run whose calls have several statuses."""
-    return min(statuses, key=[*RunStatus].index)
+    return min(statuses, key=_RANKS.__getitem__)
 
 
 def replayed_text(run_ids: Sequence[str]) -> str:

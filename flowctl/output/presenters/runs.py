@@ -53,7 +53,10 @@ def _list_runs(control: Control, selection: Selection) -> Table:
 
 def _all_runs(control: Control, selection: Selection) -> Iterator[Table]:
     pages = run_list.pages(control, run_filter(selection))
-    return tables(pages, lambda runs: run_lists.runs(runs, control.clock.now()))
+    with_cells = selection.needs_cells
+    return tables(
+        pages, lambda runs: run_lists.runs(runs, control.clock.now(), with_cells=with_cells)
+    )
 
 
 def _describe_run(control: Control, name: str) -> Sheet:

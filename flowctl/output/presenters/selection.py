@@ -30,6 +30,8 @@ class Selection(Struct, frozen=True, kw_only=True):
     rows: int = 10
     results: bool = False
     """Whether to include small results of calls."""
+    needs_cells: bool = True
+    """False if only the documents and names of a complete listing are used."""
 
 
 class Page(NamedTuple):

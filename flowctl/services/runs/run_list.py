@@ -342,7 +342,9 @@ def _with_details(control: Control, runs: Sequence[ListedRun]) -> list[ListedRun
     reported: dict[str, object] = {}
     with suppress(StateDenied):  # an account that may only call
         search = control.store.traffic.run_search
-        approvals = search.undecided([run.id for run in runs if run.waiting], MOST_APPROVALS)
+        # An undecided approval would outrank the status `QUEUED`.
+        waiting = [run.id for run in runs if run.waiting and run.status is not RunStatus.QUEUED]
+        approvals = search.undecided(waiting, MOST_APPROVALS)
         failed = search.latest_failures([run.id for run in runs if run.failed])
         calls = control.store.traffic.calls.find(failed)
         failures = {call.run_id: call for call in failed_calls.not_retried(control, calls)}

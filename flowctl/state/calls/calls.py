@@ -178,7 +178,8 @@ class Calls(Repository):
         is_old = CallRow.received_at < old_before
         micros = SQL("at").alias("micros")  # converting all to times would double the cost
         query = CallRow.select(CallRow.run_id, is_old, micros, CallRow.seq).where(*where)
-        page = self.database.rows(query.order_by(*_order(call_filter)).limit(call_filter.limit))
+        query = query.order_by(*_order(call_filter)).limit(call_filter.limit)
+        page = self.database.execute(*self.database.write(query)).fetchall()
         runs = [(run_id, bool(is_old)) for run_id, is_old, _, _ in page]
         if len(page) < call_filter.limit:
             return runs, None

@@ -19,7 +19,7 @@ from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import alone, canvas_of_key, in_network, is_mark, not_spared, spared
 from flowctl.state.calls.worker_reports import WorkerReports
-from flowctl.state.db.bulk_sql import delete_keys, insert_new, look_up
+from flowctl.state.db.bulk_sql import Row, delete_keys, insert_new, look_up
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros, moment
 from flowctl.state.db.rows import delete, select
@@ -27,6 +27,8 @@ from flowctl.state.db.tables import NetworkRow
 from flowctl.state.db.traffic_tables import FAILS_WITH_STEP, DroppedRow
 
 _DROPPED = "SELECT id, seq, at FROM dropped WHERE id = {0}"
+_ALL_DROPPED = "SELECT id, seq, at FROM dropped LIMIT {0}"
+_MANY_KEYS = 5_000
 _RECORD = "SELECT id, network, socket, run_id, canvas, parent FROM call WHERE id = {0}"
 _QUEUED = "SELECT call_id, cleans_up FROM queued_call WHERE run_id = {0} AND call_id = {1}"
 _HAS_RETURNED = f"""SELECT id FROM call WHERE id = {{0}} AND (status || '' = 'finished'
@@ -223,8 +225,17 @@ def _find_keys(database: Database, keys: Sequence[str], network: str = "") -> li
     networks = [network] if network else [name for (name,) in select(database, [NetworkRow.name])]
     stored = {in_network(name, key): key for key in keys for name in networks}
     stored |= {key: key for key in keys}
-    rows = look_up(database, _DROPPED, [(key,) for key in stored])
-    return [_Key(stored[key], position, at) for key, position, at in rows]
+    return [_Key(stored[key], position, at) for key, position, at in _rows_of(database, stored)]
+
+
+def _rows_of(database: Database, keys: Collection[str]) -> list[Row]:
+    """Return the rows of these keys; for a long listing, a small table is read whole."""
+    if len(keys) >= _MANY_KEYS:
+        most = len(keys) // 4
+        rows = look_up(database, _ALL_DROPPED, [(most,)])
+        if len(rows) < most:
+            return [row for row in rows if row[0] in keys]
+    return look_up(database, _DROPPED, [(key,) for key in keys])
 
 
 def find_marks(database: Database, marks: Collection[str], network: str = "") -> set[str]:

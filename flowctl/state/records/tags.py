@@ -151,7 +151,8 @@ class Tags(Repository):
         for chunk in chunks(sorted(run_ids)):
             most = limit * len(chunk)
             query = row.select(*fields).where(among(self.database, row.run_id, chunk)).distinct()
-            rows = list(self.database.rows(query.order_by(*fields).limit(most)))
+            statement = self.database.write(query.order_by(*fields).limit(most))
+            rows = self.database.execute(*statement).fetchall()  # texts need no conversion
             if len(rows) == most:  # the many tags of one run may have displaced those of others
                 tags |= {run_id: self.of_run(run_id, limit) for run_id in chunk}
                 continue

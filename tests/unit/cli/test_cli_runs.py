@@ -1,5 +1,6 @@
 """`ls runs` with its filters, and the commands that take whole runs."""
 
+import json
 import re
 from functools import partial
 from pathlib import Path
@@ -29,6 +30,8 @@ def test_all_approvals_of_a_run_are_found_and_decided(tmp_path: Path) -> None:
         control.store.traffic.approvals.arrive([approvals.request(id_, run_id=RUN) for id_ in ids])
     waiting = ("ls", "runs", "--waits", "approval", "-o", "name")
     assert command.ok(*waiting).out.split() == [RUN]
+    assert command.ok(*waiting, "--filter", "review").out.split() == [RUN]  # it reads the cells
+    assert json.loads(command.ok("ls", "runs", "-o", "jsonl").out)["approvals"] == ids
     assert "approval (2 at" in command.ok("ls", "runs", "--unfinished").out
     assert 'invalid run status "finishd"' in command("ls", "runs", "--status", "finishd").err
     assert "has no failed call to retry" in command("errors", "retry", "--run", RUN).err

@@ -126,8 +126,9 @@ def build(
     name: Callable[[Any], str] = lambda thing: str(thing.name),
     footer: str = "",
     total: int = 0,
+    with_cells: bool = True,
 ) -> Table:
-    """Return the table of some objects."""
+    """Return the table of some objects; without cells, its rows are empty."""
     objects = list(objects)
     # Column by column, because each is one call of `map`: listings have thousands of rows.
     values = [list(map(field.read or attrgetter(field.key), objects)) for field in fields]
@@ -144,7 +145,7 @@ def build(
     return Table(
         kind=kind,
         columns=tuple(field.column for field in fields),
-        rows=tuple(zip(*cells, strict=True)),
+        rows=tuple(zip(*cells, strict=True)) if with_cells else ((),) * len(objects),
         items=tuple(
             dict(zip(documents, row, strict=True)) for row in zip(*documents.values(), strict=True)
         ),

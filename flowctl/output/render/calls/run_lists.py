@@ -122,7 +122,14 @@ def _number(value: Any, _now: datetime) -> str:
     return str(len(value))
 
 
-def runs(values: Sequence[ListedRun], now: datetime, *, footer: str = "", width: int = 0) -> Table:
+def runs(
+    values: Sequence[ListedRun],
+    now: datetime,
+    *,
+    footer: str = "",
+    width: int = 0,
+    with_cells: bool = True,
+) -> Table:
     """Return the table of runs; with a `width`, for a screen on which the last column must fit."""
     # A slow search finds runs that have begun or lasted after `now` was read.
     ends = (run.began_at + timedelta(seconds=run.seconds or 0) for run in values if run.began_at)
@@ -153,7 +160,15 @@ def runs(values: Sequence[ListedRun], now: datetime, *, footer: str = "", width:
             title="WAITS FOR / ERROR",
         ),
     )
-    return build("runs", fields, values, now, name=lambda run: str(run.id), footer=footer)
+    return build(
+        "runs",
+        fields,
+        values,
+        now,
+        name=lambda run: str(run.id),
+        footer=footer,
+        with_cells=with_cells,
+    )
 
 
 def note_tone(run: ListedRun) -> Tone:
