@@ -17,6 +17,7 @@ from msgspec import structs
 from flowctl.base.text.formatting import plural
 from flowctl.errors import (
     BrokerUnavailable,
+    FlowError,
 )
 from flowctl.model.addresses import (
     NO_QUEUE,
@@ -126,8 +127,8 @@ def _retry(
     if len(groups) > 1:
         # Otherwise a canvas could fail again with the steps of one socket before they are sent.
         sendable = {id_ for letters in letters_by_queue.values() for id_ in letters.by_id}
-        steps = [call.id for call in calls if call.canvas and call.id in sendable]
-        control.store.traffic.retries.reopen(steps)
+        steps = [call for call in calls if call.canvas and call.id in sendable]
+        control.store.traffic.retries.reopen_for_retry(steps)
     for socket, group in groups:
         letters = letters_by_queue[socket.queue]
         yield from _send_letters_back(control, socket, group, letters, edited)
@@ -170,9 +171,22 @@ def _send_from_records(
         if message.id == call.id:
             _send_reopened(control, socket, repeating.with_late_tickets(message, around))
         else:
-            repeating.send(control, socket, repeating.with_late_tickets(message, around))
-            repeat_events.record_retry_as_new_call(control, call, message.id)
+            _send_as_new_call(control, socket, call, repeating.with_late_tickets(message, around))
         yield repeating.repeat_of(call, message)
+
+
+def _send_as_new_call(control: Control, socket: Socket, call: Call, message: Message) -> None:
+    """Send the new call that retries a failed one, unless that was cancelled meanwhile."""
+    traffic = control.store.traffic
+    outgoing = [Outgoing(queue=socket.queue, message=message)]
+    traffic.runs.expect(outgoing)
+    try:
+        traffic.retries.refuse_cancelled([call])
+        repeating.send(control, socket, message)
+    except FlowError:
+        traffic.runs.withdraw(outgoing)
+        raise
+    repeat_events.record_retry_as_new_call(control, call, message.id)
 
 
 def _send_reopened(control: Control, socket: Socket, message: Message) -> None:
@@ -210,7 +224,7 @@ def _as_same_step(control: Control, call: Call, message: Message, position: str)
 
 def _as_same_call(control: Control, call: Call, message: Message) -> Message:
     """Reopen a failed call, and return a message that continues it."""
-    control.store.traffic.retries.reopen([call.id])
+    control.store.traffic.retries.reopen_for_retry([call])
     return structs.replace(
         message, id=call.id, replays="", attempt=call.attempt, polls=call.attempt - 1, again=True
     )
@@ -227,6 +241,7 @@ def _send_letters_back(
     dead = dead_queue(socket.queue)
     pairs = letters.paired_with(calls)
     if edited is None:
+        control.store.traffic.retries.reopen_for_retry([call for call, _ in pairs])
         queues.return_letters(control, dead, [letter for _, letter in pairs])
     else:
         for call, letter in pairs:
@@ -260,7 +275,7 @@ def _return_edited(
         origin="",
         again=True,
     )
-    control.store.traffic.retries.reopen([call.id])
+    control.store.traffic.retries.reopen_for_retry([call])
     repeating.send(control, socket, message, origin if has_origin else NO_QUEUE)
 
 

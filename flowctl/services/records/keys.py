@@ -102,9 +102,12 @@ def restarted_ids(
     with needing_database(control, "a send that restarts failed work"):
         latest = traffic.keys.present(network, first_ids)
         restarts = traffic.restarts.restart(network, latest, delay)
-    for call_id in restarts.failed_clean_ups:
+    for key_call, call_id, is_replay in restarts.obstacles:
         send_warnings.warn(
-            f"the key does not start again while call {call_id}, which cleans up its run, has "
+            f"the key does not start again, because the work of call {key_call} was replayed; "
+            f"see `flowctl trace {call_id}`"
+            if is_replay
+            else f"the key does not start again while call {call_id}, which cleans up its run, has "
             f"failed; run `flowctl errors retry {call_id}` or `flowctl errors rm {call_id}`"
         )
     return [restarts.ids[id_] for id_ in first_ids]

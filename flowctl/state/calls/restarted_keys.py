@@ -2,7 +2,9 @@
 
 The new ID follows from the former one (`reused_keys.py`), so two senders who see the same failure
 send the same call. The former work is cancelled in the same transaction: its records stay, but no
-retry can run it beside the new call.
+retry can run it beside the new call. The new call is on record as a replay of the former one, so
+commands warn before they repeat the work once more. In turn, a replay by a user keeps the key from
+starting again, unless that replay has failed, too.
 """
 
 from __future__ import annotations
@@ -14,24 +16,37 @@ from typing import NamedTuple
 from peewee import SQL
 
 from flowctl.model.calls.call_events import AS_NEW_CALL
+from flowctl.model.calls.calls import Event
 from flowctl.model.calls.cancellation_keys import Cancellable
 from flowctl.model.calls.pointers import read_pointer
-from flowctl.model.calls.runs import RunStatus
+from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import CallId, RunId, alone
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls.call_conditions import NEEDS_NO_ATTENTION
+from flowctl.state.calls.calls import Calls
 from flowctl.state.calls.canvas_closing import Closing
 from flowctl.state.calls.canvas_rows import CANCELLED, CanvasRows
 from flowctl.state.calls.dropped import drop, find_cancelled_scopes
+from flowctl.state.calls.retried_calls import lock_records
 from flowctl.state.calls.reused_keys import ReusedKeys
 from flowctl.state.calls.runs import Runs
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Repository, idempotent_writing, reading
-from flowctl.state.db.rows import bump_revision, select
+from flowctl.state.db.rows import bump_revision, select, write_events
 from flowctl.state.db.traffic_tables import IS_UNFINISHED, CallRow, EventRow
 from flowctl.state.records.retention import awaits_dropped_steps
 
 _WITHOUT_RESULT = (CallStatus.FAILED, CallStatus.CANCELLED)
+
+
+class Obstacle(NamedTuple):
+    """What keeps a key from starting again, although its work has failed or was cancelled."""
+
+    key_call: CallId
+    """The call that has the key."""
+    call: CallId
+    is_replay: bool
+    """Whether `call` is a replay that is open or has succeeded; else it is a failed handler."""
 
 
 class Restarts(NamedTuple):
@@ -39,8 +54,7 @@ class Restarts(NamedTuple):
 
     ids: dict[CallId, CallId]
     """The calls that have the keys now, by the first IDs of the keys."""
-    failed_clean_ups: Sequence[CallId] = ()
-    """The handlers whose failures have kept keys from starting again."""
+    obstacles: Sequence[Obstacle] = ()
 
 
 class _Work(NamedTuple):
@@ -63,13 +77,31 @@ class RestartedKeys(Repository):
 
     def restart(self, network: str, latest: Mapping[CallId, CallId], delay: float) -> Restarts:
         """Renew the keys whose work has ended without success; `latest` is from `keys.present`."""
-        unsuccessful, clean_ups = self._find(list(latest.values()))
-        ids = self._replace(network, latest, unsuccessful, delay) if unsuccessful else dict(latest)
-        return Restarts(ids, clean_ups)
+        works, obstacles = self._find(list(latest.values()))
+        if not (works or obstacles):
+            return Restarts(dict(latest))
+        # Also for an obstacle, which may be the restart by another sender.
+        return self._replace(network, latest, works, delay)
 
     @reading
-    def _find(self, ids: Sequence[CallId]) -> tuple[list[_Work], list[CallId]]:
-        """Return the work of these calls that may start again, and the failed clean-ups of more."""
+    def _find(self, ids: Sequence[CallId]) -> tuple[list[_Work], list[Obstacle]]:
+        """Return the work of these calls that may start again, with its failed replays."""
+        works: list[_Work] = []
+        obstacles: list[Obstacle] = []
+        for work in self._unsuccessful(ids):
+            replays = self._replays(work)
+            failed_replays, _ = self._find(replays) if replays else ([], [])
+            live_replays = set(replays).difference(*(replay.calls for replay in failed_replays))
+            found = [Obstacle(work.calls[0], id_, is_replay=True) for id_ in sorted(live_replays)]
+            # A later retry of a failed handler would undo the work of the new call.
+            handlers = self._failed_clean_ups(work.run_id)
+            found += [Obstacle(work.calls[0], id_, is_replay=False) for id_ in handlers]
+            obstacles += found
+            works += [] if found else [work, *failed_replays]
+        return works, obstacles
+
+    def _unsuccessful(self, ids: Sequence[CallId]) -> list[_Work]:
+        """Return the work of those of these calls that has failed or was cancelled."""
         by_run = defaultdict[RunId, dict[CallId, CallStatus]](dict)
         fields = [CallRow.id, CallRow.run_id, CallRow.status]
         for chunk in chunks(ids):
@@ -78,20 +110,20 @@ class RestartedKeys(Repository):
                 if status in TERMINAL:
                     by_run[run_id][id_] = status
         states = Runs(self.database).states(by_run)
-        unsuccessful: list[_Work] = []
-        clean_ups: list[CallId] = []
+        works: list[_Work] = []
         for run_id, statuses in by_run.items():
             if CallId(run_id) not in statuses:
-                works = [_Work(run_id, [id_], False) for id_ in self._without_result(statuses)]
-            elif self._has_run_failed(run_id, states[run_id].status, statuses):
-                works = [_Work(run_id, list(statuses), True)]
-            else:
-                works = []
-            # A later retry of such a handler would undo the work of the new call.
-            failed_handlers = self._failed_clean_ups(run_id) if works else []
-            clean_ups += failed_handlers
-            unsuccessful += [] if failed_handlers else works
-        return unsuccessful, clean_ups
+                works += [_Work(run_id, [id_], False) for id_ in self._without_result(statuses)]
+            elif self._has_run_failed(states[run_id], statuses):
+                works.append(_Work(run_id, list(statuses), True))
+        return works
+
+    def _replays(self, work: _Work) -> list[CallId]:
+        """Return the first calls of the runs that repeat this work, or one of its failures."""
+        failures = self._failures(work.run_id) if work.is_whole_run else []
+        ids = sorted({*work.calls, *(failure.id for failure in failures)})
+        by_call = Calls(self.database).replay_runs(ids)
+        return sorted({CallId(run_id) for run_ids in by_call.values() for run_id in run_ids})
 
     def _without_result(self, statuses: Mapping[CallId, CallStatus]) -> list[CallId]:
         ended = [id_ for id_, status in statuses.items() if status in _WITHOUT_RESULT]
@@ -103,18 +135,25 @@ class RestartedKeys(Repository):
         where = EventRow.object == call_id, *is_retry
         return bool(select(self.database, [EventRow.object], *where, limit=1))
 
-    def _has_run_failed(
-        self, run_id: RunId, status: RunStatus, statuses: Mapping[CallId, CallStatus]
-    ) -> bool:
+    def _has_run_failed(self, state: RunState, statuses: Mapping[CallId, CallStatus]) -> bool:
         """Return whether a run has ended without success; omitted items of a map do not count."""
-        if status not in (RunStatus.FAILED, RunStatus.CANCELLED):
+        if state.status not in (RunStatus.FAILED, RunStatus.CANCELLED):
             return False
         if self._without_result(statuses):
             return True
-        if status is RunStatus.CANCELLED:
-            return bool(find_cancelled_scopes(self.database, [Cancellable(run_id)]))
-        pointers = (read_pointer(failure.position) for failure in self._own_failures(run_id))
+        if state.status is RunStatus.CANCELLED:
+            has_lost_work = bool(state.unrecorded) or self._has_cancelled_non_step(state.id)
+            return has_lost_work and bool(
+                find_cancelled_scopes(self.database, [Cancellable(state.id)])
+            )
+        pointers = (read_pointer(failure.position) for failure in self._own_failures(state.id))
         return any(not (pointer and pointer.keep) for pointer in pointers)
+
+    def _has_cancelled_non_step(self, run_id: RunId) -> bool:
+        """Return whether a call has ended without a result that no composition can omit."""
+        is_lost = SQL(IS_UNFINISHED), CallRow.status.in_(_WITHOUT_RESULT), CallRow.canvas == ""
+        where = CallRow.run_id == run_id, *is_lost, CallRow.socket.contains(".")
+        return bool(select(self.database, [CallRow.id], *where, limit=1))
 
     def _failures(self, run_id: RunId) -> list[_Failure]:
         fields = [CallRow.id, CallRow.canvas, NEEDS_NO_ATTENTION]
@@ -136,24 +175,43 @@ class RestartedKeys(Repository):
     @idempotent_writing
     def _replace(
         self, network: str, latest: Mapping[CallId, CallId], works: Sequence[_Work], delay: float
-    ) -> dict[CallId, CallId]:
-        rows = CanvasRows(self.database)
-        canvases = rows.lock([id_ for work in works for id_ in self._outermost_calls(work)])
-        bump_revision(self.database)  # after the canvases, as in a commit; senders take turns here
-        keys = ReusedKeys(self.database)
+    ) -> Restarts:
+        database = self.database
+        rows = CanvasRows(database)
+        ids = [id_ for work in works for id_ in self._outermost_calls(work)]
+        canvases = rows.lock(ids)
+        bump_revision(database)  # after the canvases, as in a commit; senders take turns here
+        lock_records(database, ids)  # a retry takes turns with this: `refuse_cancelled`
+        keys = ReusedKeys(database)
         present = keys.present(network, list(latest))
         # Meanwhile, another sender may have renewed a key, or a user may have retried the work.
-        unchanged = [last for first, last in latest.items() if present[first] == last]
-        works, _ = self._find(unchanged)
-        for work in works:
+        unchanged = {first: last for first, last in latest.items() if present[first] == last}
+        found, obstacles = self._find(list(unchanged.values()))
+        for work in found:
             # Not the run as a whole: the account of an agent may not cancel one.
             outermost = self._outermost_calls(work)
-            drop(self.database, [alone(id_) for id_ in outermost])
+            drop(database, [alone(id_) for id_ in outermost])
             for id_ in sorted(canvases.keys() & outermost):
                 Closing(rows, CANCELLED).cancel(canvases[id_])  # this frees its place in a limit
-        ended = {id_ for work in works for id_ in work.calls}
-        free = {first: last for first, last in latest.items() if last in ended}
-        return present | (keys.renew(network, free, delay) if free else {})
+        runs = {id_: work.run_id for work in found for id_ in work.calls}
+        free = {first: last for first, last in unchanged.items() if last in runs}
+        renewed = keys.renew(network, free, delay) if free else {}
+        now = database.clock.now()
+        events = [
+            Event(
+                id=0,
+                at=now,
+                kind="call",
+                object=last,
+                action="replayed",
+                note=AS_NEW_CALL + renewed[first],
+                network=network,
+                run_id=runs[last],
+            )
+            for first, last in free.items()
+        ]
+        write_events(database, events)
+        return Restarts(present | renewed, obstacles)
 
     def _outermost_calls(self, work: _Work) -> list[CallId]:
         """Return the calls whose cancellation prevents all retries; steps end with their canvas."""

@@ -13,7 +13,7 @@ from typing import Any
 
 from peewee import SQL
 
-from flowctl.errors import StateDenied
+from flowctl.errors import Refused, StateDenied
 from flowctl.model.calls.call_events import AS_NEW_CALL, AWAITED, BY_USER
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.cancellation_keys import Cancellable
@@ -27,11 +27,11 @@ from flowctl.state.calls.call_starts import clear_starts
 from flowctl.state.calls.canvas import Canvases
 from flowctl.state.calls.canvas_failures import CanvasFailures
 from flowctl.state.calls.canvas_rows import CanvasRows
-from flowctl.state.calls.dropped import find_cancelled_scopes
+from flowctl.state.calls.dropped import find_cancelled, find_cancelled_scopes
 from flowctl.state.calls.kept_places import free_unless_needed, keeping_canvases
 from flowctl.state.calls.run_rows import count_finished
 from flowctl.state.db.bulk_sql import chunks, look_up
-from flowctl.state.db.database import Repository, reading, writing
+from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import select, write_events
 from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow, EventRow
@@ -51,6 +51,36 @@ class RetriedCalls(Repository):
         did not fail or are not recorded are unchanged.
         """
         return sum(map(self._reopen_failed, chunks(ids)))
+
+    def reopen_for_retry(self, calls: Sequence[Call]) -> None:
+        """Do the same as `reopen`; raises as `refuse_cancelled` does, and then reopens no more."""
+        for chunk in chunks(calls):
+            self._reopen_uncancelled(chunk)
+
+    @writing
+    def _reopen_uncancelled(self, calls: Sequence[Call]) -> None:
+        is_failed = CallRow.id.in_([call.id for call in calls]), CallRow.status == CallStatus.FAILED
+        failed = {id_ for (id_,) in select(self.database, [CallRow.id], *is_failed)}
+        if failed:  # a call that is open again needs its message, also to end as cancelled
+            self._reopen_failed(sorted(failed))
+            self.refuse_cancelled([call for call in calls if call.id in failed])
+
+    @writing
+    def refuse_cancelled(self, calls: Sequence[Call]) -> None:
+        """Raise `Refused` if one of these calls was cancelled since its retry was checked.
+
+        Call this once the retry counts as open in its run. A restart of the key then either sees
+        the retry, or has cancelled the call (`restarted_keys.py`).
+        """
+        lock_records(self.database, [call.id for call in calls])
+        # Only a dead letter shows whether the cancellation of a whole run covers a call.
+        without_runs = [Cancellable.of_record(call)._replace(cleans_up=True) for call in calls]
+        if cancelled := find_cancelled(self.database, without_runs):
+            call_id = min(cancelled)
+            raise Refused(
+                f"call {call_id} was just cancelled, or its key has started again",
+                remedy=f"flowctl show call {call_id}",
+            )
 
     def restore(self, ids: Sequence[str], *, sent_at: datetime | None = None) -> int:
         """Reopen those of these calls that ended without a worker, because their messages return.
@@ -240,3 +270,9 @@ class RetriedCalls(Repository):
         ended = {id_ for (id_,) in rows}
         self._canvas_failures().reopen([id_ for id_ in ids if id_ not in ended])
         return count
+
+
+def lock_records(database: Database, ids: Sequence[str]) -> None:
+    """Keep others from changing the records of these calls until the transaction ends."""
+    for chunk in chunks(sorted(ids)):
+        select(database, [CallRow.id], CallRow.id.in_(chunk), order=[CallRow.id], locked=True)

@@ -9,14 +9,18 @@ from typing import Any
 import pytest
 
 from flowctl import Handle, LocalFlow
-from flowctl.errors import InvalidInput
+from flowctl.errors import InvalidInput, Refused
 from flowctl.model.ids import CallId
+from flowctl.services.calls import failed_calls, replays, retrying
+from flowctl.services.queues import backlog
+from flowctl.services.records import call_changes
 from flowctl.state.store import open_store
 from tests.advice import run_command
 from tests.billing_app import (
     BROKEN,
     DONE,
     PLANS,
+    app,
     bill,
     charge,
     end_delays,
@@ -98,6 +102,74 @@ def test_an_omitted_item_is_no_reason_to_start_again(flow: LocalFlow) -> None:
     BROKEN.add("b")
     composition = charge.map(["a", "b"], on_failure="omit")
     assert composition.send(key="k") == composition.send(key="k", restart_failed=True)
+
+
+@on_sqlite
+@pytest.mark.parametrize("on_failure", ["fail", "omit"])
+def test_a_map_with_a_result_does_not_start_again(flow: LocalFlow, on_failure: Any) -> None:
+    PLANS["a"] = lambda: bill.map(["a", "b"], on_failure=on_failure, omit_cancelled=True)
+    month = start(run_plan)
+    app.cancel_runs({"tenant": "b"})
+    assert month.result() == ["a"]
+    run_command(flow._control, ["cancel", "--run", month.id])
+    assert start(run_plan) == month
+
+
+def replay(flow: LocalFlow, handle: Handle[Any]) -> None:
+    replays.replay(flow._control.for_user("python"), handle.id)
+    flow.advance("1m")
+
+
+def test_a_key_does_not_repeat_a_replay_that_has_succeeded(flow: LocalFlow) -> None:
+    BROKEN.add("a")
+    first = start(provision)
+    BROKEN.clear()
+    replay(flow, first)
+    with pytest.warns(UserWarning, match="was replayed"):
+        assert start(provision) == first
+    assert DONE.count("a") == 1
+
+
+@on_sqlite
+def test_a_failed_replay_ends_with_the_restart(flow: LocalFlow) -> None:
+    BROKEN.add("a")
+    replay(flow, start(charge))
+    BROKEN.clear()
+    assert start(charge).result() == "a"
+    repair(flow)
+    assert DONE == ["a"]
+
+
+@on_sqlite
+@pytest.mark.parametrize("task", [charge, bill])
+def test_nobody_is_advised_to_replay_restarted_work(flow: LocalFlow, task: Any) -> None:
+    BROKEN.add("a")
+    first = start(task)
+    BROKEN.clear()
+    second = start(task)
+    advice = run_command(flow._control, ["errors", "retry", first.id])[1]
+    assert f"already replayed as {second.id[:12]}" in advice
+    assert "flowctl replay" not in advice
+
+
+@pytest.mark.parametrize(("task", "has_letter"), [(charge, True), (charge, False), (bill, True)])
+def test_a_retry_is_refused_if_a_restart_overtakes_it(
+    flow: LocalFlow, monkeypatch: pytest.MonkeyPatch, task: Any, has_letter: bool
+) -> None:
+    BROKEN.add("a")
+    first = start(task)
+    BROKEN.clear()
+    control = flow._control
+    failed = failed_calls.failures(control, failed_calls.Choice())
+    if not has_letter:
+        backlog.forget_letter(control, "tenants.tasks.charge.dead", first.id, 1)
+    with monkeypatch.context() as patch:
+        # The retry calls this after its own check for cancellations.
+        patch.setattr(call_changes, "check_locks", lambda *_: start(task))
+        with pytest.raises(Refused, match="its key has started again"):
+            retrying.retry(control, failed)
+    end_delays(flow)
+    assert (DONE, first.run_summary().status) == (["a"], "failed")
 
 
 @on_sqlite
