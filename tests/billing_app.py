@@ -57,6 +57,11 @@ def undo(failure: Failure) -> NoReturn:
     raise failure
 
 
+@app.task
+def forgive(failure: Failure) -> None:
+    pass
+
+
 @app.task(tags={"tenant": "tenant"})
 def provision(tenant: str) -> Composition[str]:
     return (charge.s("create") | charge.s(tenant)).catch(undo)

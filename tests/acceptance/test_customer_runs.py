@@ -54,6 +54,11 @@ def bill(tenant: str) -> Composition[str]:
     return charge.s(tenant)
 
 @app.task
+def bill_each(tenants: list[str]) -> None:
+    for tenant in tenants:
+        bill.send(tenant)
+
+@app.task
 def count(tenants: list[str]) -> int:
     return len(tenants)
 
@@ -142,6 +147,18 @@ def test_a_tenant_is_removed_during_the_monthly_run(cluster: Cluster, shop: Any)
         tables = control.store.dump()
     assert {name for name, rows in tables.items() if "leaving" in repr(rows)} == {"journal"}
     assert cluster.invoke("cancel", "0123456789abcdef" * 2).returncode == exit_codes.NOT_FOUND
+
+
+def test_a_queued_call_of_a_task_is_found_by_its_input(cluster: Cluster, shop: Any) -> None:
+    tag = {"tenant": "queued"}
+    cluster.flowctl("pause", "bill", "--wait")
+    run = shop.bill_each.send(["other", "queued"])
+    until(lambda: shop.app.list_runs(tag), "the run has the tag")
+    assert shop.app.cancel_runs(tag) == [run.id]
+    cluster.flowctl("resume", "bill")
+    until(lambda: run.run_summary().has_ended, "the run has ended")
+    bills = [call.status for call in run.trace() if call.socket == "tasks.bill"]
+    assert sorted(bills) == ["cancelled", "finished"]
 
 
 def test_a_program_with_the_former_name_of_the_app_finds_its_runs(

@@ -28,7 +28,7 @@ from flowctl.model.addresses import socket_queue
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import BOUND, COMPLETE, FAILURE, START, Canvas, Launch, Node
 from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.inputs import as_json
+from flowctl.model.calls.inputs import ARGUMENTS, as_json
 from flowctl.model.calls.messages import (
     REJECTED,
     RESULT_PLUG,
@@ -239,14 +239,19 @@ def bind(call: ActiveCall, arguments: Sequence[Argument]) -> None:
     """
     if call.message.content_type != BOUND or call.input.content_type != BOUND:
         return
-    given = decoding.decode(call.input.body, _Bound)
+    call.input = Value(named_arguments(call.input, arguments).body)
+    call.named = True
+
+
+def named_arguments(bound: Value, arguments: Sequence[Argument]) -> Value:
+    """Return the arguments that `bind` makes of an input with bound values."""
+    given = decoding.decode(bound.body, _Bound)
     names = [argument.name for argument in arguments if argument.kind in _FILLED]
     values = dict(zip(names, given.args, strict=False)) | given.named
     free = [name for name in names if name not in values]
     if free and not given.args:
         values[free[0]] = given.input
-    call.input = Value(msgspec.json.encode(values))
-    call.named = True
+    return Value(msgspec.json.encode(values), ARGUMENTS)
 
 
 def bound_input(call: ActiveCall, arguments: Sequence[Argument]) -> Value:

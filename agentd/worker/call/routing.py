@@ -148,6 +148,8 @@ class CallRoute:
     """Additional fields of each CALL frame, by the type of the processor."""
     queues: Mapping[str, QueueName] = field(default_factory=dict)
     """The queues to which the function may send, by socket."""
+    tagging: frozenset[QueueName] = frozenset()
+    """See `Assignment.tagging`."""
     names: SocketNames = NO_NAMES
     priority: str = ""
     """The priority of messages that have none."""

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import logging
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Container, Iterable
 from contextlib import suppress
 
 import msgspec
 
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.call.tags import first_tags, sent_tags
+from agentd.worker.call.tags import sent_tags, waiting_tags
 from agentd.worker.commit.commits import Commit
 from flowctl.errors import FlowError, Unavailable
 from flowctl.model.addresses import QueueName, split_queue
@@ -26,14 +26,13 @@ log = logging.getLogger(__name__)
 def record(control: Control, commits: list[Commit], sent: list[Outgoing]) -> Committed:
     """Commit outcomes, and record the tags of what they send."""
     senders = [commit.finished for commit in commits if commit.finished.sent]
-    if not senders:
-        return _commit(control, commits, sent)
     record_tags(control, [row for finished in senders for row in sent_tags(finished)])
     committed = _commit(control, commits, sent)
-    # Only the commit tells which runs start, and with which IDs.
+    # Only the commit tells which calls are sent, and with which IDs.
     winners = [sender for sender in senders if sender.call.id in committed.won or not sender.record]
-    if started := [first for sender in winners for first in sender.separate_messages]:
-        record_started_tags(control, started)
+    waiting = [message for sender in winners for message in sender.sent_messages]
+    if waiting := waiting + committed.delayed_steps:
+        record_waiting_tags(control, waiting, commits[-1].call.route.tagging)
     return committed
 
 
@@ -55,6 +54,7 @@ def _commit(control: Control, commits: list[Commit], sent: list[Outgoing]) -> Co
         total.won |= single.won
         total.next_steps |= single.next_steps
         total.answers += single.answers
+        total.delayed_steps += single.delayed_steps
     return total
 
 
@@ -70,19 +70,23 @@ def record_tags(control: Control, rows: list[TagRow]) -> None:
         log.error("tags cannot be recorded: %s", error)
 
 
-def record_started_tags(control: Control, started: Iterable[Outgoing]) -> None:
-    """Write the tags of runs that a task has started, so that they are found while they wait.
+def record_waiting_tags(
+    control: Control, sent: Iterable[Outgoing], tagging: Container[QueueName]
+) -> None:
+    """Write the tags of committed messages, so that their calls are found while they wait.
 
-    Their messages keep the tags, so an error only delays these until a worker receives them.
+    `tagging` is that of the `Assignment`. An error only delays the tags until a worker receives the
+    messages.
     """
     by_queue = defaultdict[QueueName, list[Message]](list)
-    for sent in started:
-        by_queue[sent.queue].append(sent.message)
+    for outgoing in sent:
+        if outgoing.queue in tagging or (outgoing.message.tags and not outgoing.message.parent):
+            by_queue[outgoing.queue].append(outgoing.message)
     for queue, messages in by_queue.items():
         network, name = split_queue(queue)
         with suppress(FlowError):
             socket = control.store.flows.socket(name, network)
-            record_tags(control, first_tags(socket, messages))
+            record_tags(control, waiting_tags(socket, messages))
 
 
 def record_keyed_tags(control: Control, calls: Iterable[ActiveCall]) -> None:

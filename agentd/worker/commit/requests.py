@@ -29,7 +29,7 @@ from agentd.worker.call.sent_calls import (
     target_of,
 )
 from agentd.worker.call.tags import sent_tags
-from agentd.worker.commit.recording import record_started_tags, record_tags
+from agentd.worker.commit.recording import record_tags, record_waiting_tags
 from flowctl.base import decoding
 from flowctl.errors import FlowError, Refused, Unavailable
 from flowctl.model.addresses import queue_prefix
@@ -264,5 +264,5 @@ def _commit_sends(
     if inputs := registry.entries_of_sends(sender, sends):
         control.store.traffic.entries.write(network, inputs)
     new = control.store.traffic.outbox.add_sent(sender)
-    record_started_tags(control, [sent for sent in new if not sent.message.parent])
+    record_waiting_tags(control, new, assignment.tagging)
     return new

@@ -274,6 +274,7 @@ class Triage:
             linked=assignment.linked.get(socket.name, frozenset()),
             extras=call_extras(assignment.processor.spec, socket, outbound),
             queues=assignment.queues,
+            tagging=assignment.tagging,
             names=assignment.names,
             priority=(priority := socket.default_priority(inbound)),
             rank=rank_of(priority),

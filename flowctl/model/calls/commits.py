@@ -86,9 +86,9 @@ class Finished(Struct, kw_only=True):
         return [call for call in self.sent if not call.parent]
 
     @property
-    def separate_messages(self) -> list[Outgoing]:
-        """The messages of `separate_calls`."""
-        ids = {call.id for call in self.separate_calls}
+    def sent_messages(self) -> list[Outgoing]:
+        """The messages of the calls in `sent`."""
+        ids = {call.id for call in self.sent}
         return [sent for sent in self.outgoing if sent.message.id in ids]
 
     def omit_payloads(self) -> None:
@@ -137,6 +137,8 @@ class Committed(Struct):
     """The messages that canvases send, by the call that causes them; they are in the outbox."""
     answers: list[tuple[Message, Answer]] = []
     """Replies to senders that wait for a canvas."""
+    delayed_steps: list[Outgoing] = []
+    """The further messages of canvases, which have become timers."""
 
 
 class Claim(Struct, frozen=True, kw_only=True):

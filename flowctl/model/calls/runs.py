@@ -108,6 +108,8 @@ class RunState(Struct, frozen=True, kw_only=True):
     failed: int = 0
     """Failures without a retry. A call that fails with a step of its composition is not another."""
     cancelled: int = 0
+    left_out: int = 0
+    """Those of `cancelled` without which a map has continued; they do not affect the status."""
     omitted: int = 0
     """Calls that make the run partial."""
     caught: int = 0
@@ -164,7 +166,7 @@ class RunState(Struct, frozen=True, kw_only=True):
             return RunStatus.FAILED
         if self.omitted:
             return RunStatus.PARTIAL
-        return RunStatus.CANCELLED if self.cancelled else RunStatus.DONE
+        return RunStatus.CANCELLED if self.cancelled > self.left_out else RunStatus.DONE
 
     @property
     def reason(self) -> str:

@@ -36,6 +36,8 @@ class Assignment(Struct, frozen=True, kw_only=True):
     """The arguments that plugs of other networks fill, by socket that joins by a field."""
     queues: dict[str, QueueName] = {}
     """The queues of all sockets of the network, by name: functions may send to them."""
+    tagging: frozenset[QueueName] = frozenset()
+    """Those of `queues` whose sockets take tags from their inputs."""
     names: SocketNames = NO_NAMES
     """What differs from `queues` after renamings and moves."""
     priorities: dict[QueueName, tuple[str, ...]] = {}

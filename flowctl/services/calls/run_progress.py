@@ -119,7 +119,8 @@ class RunProgress:
     def _describe_end(self, state: RunState) -> str:
         if state.status is RunStatus.DONE:
             caught = f" ({plural(state.caught, 'failure')} caught)" if state.caught else ""
-            return self._sentence(f"done{caught}", None)
+            left_out = f" ({plural(state.left_out, 'call')} cancelled)" if state.left_out else ""
+            return self._sentence(f"done{caught}{left_out}", None)
         statuses = (CallStatus.FAILED, CallStatus.CANCELLED)
         lost = self._control.store.traffic.calls.with_status(state.id, statuses)
         unrun = (

@@ -142,6 +142,8 @@ def _location_of(status: RunStatus, call: Call, detail: str = "") -> RunLocation
 
 def _unfinished_locations(control: Control, run: Run) -> list[RunLocation]:
     """Return the locations of the calls of a run that have not finished successfully."""
+    if run.state.left_out and run.state.status is RunStatus.DONE:
+        return []
     sent, dropped = _sent_calls(control, run.state.id)
     recorded = [
         call for call in run.unfinished if call.status in OF_OPEN_RECORD and not _awaits_steps(call)

@@ -17,6 +17,7 @@ from msgspec import Struct
 from flowctl.base.clock import within
 from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import Denied, InvalidInput, NotFound, Refused, StateDenied, Unavailable
+from flowctl.model.addresses import queue_of
 from flowctl.model.calls.call_queries import CallFilter, Cancelled
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.pointers import read_pointer
@@ -219,20 +220,23 @@ def unread_warning(control: Control, selector: Selector, runs: Sequence[OpenRun]
         waiting = {sockets[queue]: depth.ready + depth.delayed for queue, depth in depths.items()}
         known_queued_runs = sum(not run.calls for run in runs)
         unknown = sum(waiting.values()) - known_queued_runs
-        if unknown > 0 and unknown > sum(_count_known_steps(control, run, sockets) for run in runs):
+        if unknown > 0 and unknown > sum(_count_known_calls(control, run, sockets) for run in runs):
             tasks = first_of(sorted(name for name, count in waiting.items() if count))
             return (
                 f"waiting calls of {tasks} are not cancelled if only their input has the tag and "
-                "a task or a schedule has sent them; cancel these by their IDs"
+                "a schedule, an earlier step or a restricted account has sent them; "
+                "cancel these by their IDs"
             )
     return ""
 
 
-def _count_known_steps(control: Control, run: OpenRun, queues: Container[str]) -> int:
+def _count_known_calls(control: Control, run: OpenRun, queues: Container[str]) -> int:
     """Count the calls of a run that wait in these queues, and whose tags are on record."""
     known = {call_id for _, call_id in control.store.tags.receivers(run.id)}
-    sent = control.store.traffic.runs.unrecorded(run.id)
-    return sum(call.queue in queues and call.id in known for call in sent)
+    waiting = {call.id: call.queue for call in control.store.traffic.runs.unrecorded(run.id)}
+    queued = (call for call in run.calls if call.status is CallStatus.QUEUED)
+    waiting |= {call.id: queue_of(call.network, call.socket) for call in queued}
+    return sum(queue in queues and call_id in known for call_id, queue in waiting.items())
 
 
 def _combined(first: OpenRun, second: OpenRun) -> OpenRun:

@@ -209,7 +209,7 @@ class Canvases:
         sent = _by_owner(outgoing)
         unsent = self._unsent_messages(batch, {outcome.call.id for outcome in new})
         next_steps = {id_: tuple(sent.get(id_, unsent.get(id_, ()))) for id_ in won}
-        return Committed(won, next_steps, answers)
+        return Committed(won, next_steps, answers, [step for _, step in outgoing if step.delay])
 
     def end_steps(self, steps: Sequence[StepEnd]) -> Committed:
         """Apply the ends of steps whose records are written already; return what they send."""

@@ -24,7 +24,7 @@ from flowctl.model.calls.canvas import node_id
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import OMITTED, REMOVED, Outgoing
 from flowctl.model.calls.plug_messages import SKIPPED
-from flowctl.model.calls.pointers import is_in_caught_part
+from flowctl.model.calls.pointers import is_in_caught_part, read_pointer
 from flowctl.model.calls.runs import OF_OPEN_RECORD, OpenCalls, RunState, RunStatus, SentCall
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.stored_schedules import id_in
@@ -143,6 +143,14 @@ class _Unsuccessful(NamedTuple):
     def is_caught(self) -> bool:
         """See `Call.is_caught`."""
         return is_in_caught_part(self.canvas) and not self.error.startswith(f"{REMOVED}:")
+
+    @property
+    def ends_with_composition(self) -> bool:
+        """Whether a further call lacks its result too, unless `omit_cancelled` prevents that."""
+        if pointer := read_pointer(self.canvas):
+            return not pointer.keep
+        is_pattern = not (has_socket(self.socket) or self.error)
+        return is_pattern and str(self.id) != self.run_id
 
 
 class _SentCalls(NamedTuple):
@@ -298,6 +306,8 @@ class _StateReader:
         self._waits = defaultdict[RunId, list[OpenCalls]](list)
         self._awaited = defaultdict[RunId, list[CallId]](list)
         self._failed_with_step: set[RunId] = set()
+        self._with_other_losses: set[RunId] = set()
+        """The runs in which not only steps of maps with `omit_cancelled` may lack a result."""
 
     def add_finished(self, run_keys: _RunKeys) -> None:
         """Count the finished calls. Call it after the other counts: it searches the runs left."""
@@ -386,6 +396,8 @@ class _StateReader:
             if call.id not in cancelled:
                 self._awaited[call.run_id].append(call.id)
         for call in unsuccessful:
+            if not (call.is_caught or call.ends_with_composition):
+                self._with_other_losses.add(call.run_id)
             if call.id not in sent_again and (call.id, call.run_id) not in retries:
                 self._count_unsuccessful(call)
 
@@ -402,17 +414,20 @@ class _StateReader:
             counts["omitted"] += 1
         elif call.error or has_socket(call.socket):  # else it is a pattern around such a call
             counts["cancelled"] += 1
+            counts["cancelled_records"] += 1
 
     def _find_cancelled(self, calls: Iterable[Cancellable]) -> set[str]:
         return find_cancelled_scopes(self._database, calls, confirmed=True)
 
     def state_of(self, run_id: RunId) -> RunState:
         counts = self.counts[run_id]
+        has_other_losses = run_id in self._with_other_losses or run_id in self._failed_with_step
         state = RunState(
             id=run_id,
             finished=counts["finished"],
             failed=counts["failed"],
             cancelled=counts["cancelled"],
+            left_out=0 if has_other_losses else counts["cancelled_records"],
             omitted=counts["omitted"],
             caught=counts["caught"],
             waits=tuple(sorted(self._waits[run_id], key=lambda calls: (calls.queue, calls.call))),

@@ -14,6 +14,7 @@ from itertools import groupby
 
 from msgspec.structs import replace
 
+from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.rollouts import CanarySide, Rollout, with_code_of
@@ -75,6 +76,7 @@ def _of_network(
     secrets = _secrets(database, network, [*processors, *known.values()])
     commits = _running_commits(database, network, list(known.values()))
     queues = dict(select(database, [SocketRow.name, SocketRow.queue], SocketRow.network == network))
+    tagging = _tagging_queues(database, network)
     other_names = _other_names(database, network)
     assigned = []
     divided = priorities(database)
@@ -98,6 +100,7 @@ def _of_network(
                 ),
                 linked={name: linked[name] for name in hosted & by_field & linked.keys()},
                 queues=queues,
+                tagging=tagging,
                 names=other_names,
                 priorities={queue: divided[queue] for queue in consumed & divided.keys()},
                 secrets=secrets.get(deployment.processor, ()),
@@ -109,6 +112,12 @@ def _of_network(
             )
         )
     return assigned
+
+
+def _tagging_queues(database: Database, network: str) -> frozenset[QueueName]:
+    has_tags = SocketRow.spec.cast("TEXT").contains('"tags":{"')
+    rows = select(database, [SocketRow.queue], SocketRow.network == network, has_tags)
+    return frozenset(queue for (queue,) in rows)
 
 
 def _other_names(database: Database, network: str) -> SocketNames:

@@ -10,6 +10,9 @@ from flowctl import App, Composition, Context, LocalFlow, parallel
 from flowctl.client.values import payload
 from flowctl.errors import BrokerUnavailable
 from flowctl.model.addresses import QueueName
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.values import Value
+from flowctl.model.ids import CallId, new_id
 from flowctl.services.calls import calls, run_states
 from tests.advice import mentions, run_command
 from tests.scoped_app import BROKEN, PLANS, calls_at, entry, flow, inner, review, scatter, work
@@ -251,6 +254,11 @@ def test_a_retried_call_has_all_its_automatic_retries_again(flow: LocalFlow, way
     assert run_states.read(control, handle.id).status == "failed"
 
 
+def untagged_reminder() -> Outgoing:
+    message = Message.first(CallId(new_id()), Value(b'"ana"'))
+    return Outgoing(queue=QueueName(f"{bank.name}.tasks.remind"), message=message)
+
+
 def test_a_cancellation_by_a_tag_warns_of_calls_that_have_no_tags_yet(flow: LocalFlow) -> None:
     flow.load(bank)
     words = ["cancel", "--tag", "customer=ana", "-y"]
@@ -258,4 +266,8 @@ def test_a_cancellation_by_a_tag_warns_of_calls_that_have_no_tags_yet(flow: Loca
     assert "waiting calls" not in run_command(flow._control, words)[1]
     flow.advance("2m")
     remind_later.send("ana")
+    assert "waiting calls" not in run_command(flow._control, words)[1]
+    flow.advance("2h")
+    flow.pause()
+    flow._control.broker.publish([untagged_reminder()])
     assert "waiting calls of tasks.remind are not cancelled" in run_command(flow._control, words)[1]

@@ -12,7 +12,8 @@ import pytest
 from flowctl import LocalFlow, parallel
 from flowctl.errors import Refused
 from flowctl.services.calls import failed_calls
-from flowctl.services.runs import removed_failures
+from flowctl.services.runs import found_runs, removed_failures
+from tests.advice import run_command
 from tests.billing_app import (
     BROKEN,
     DONE,
@@ -22,6 +23,7 @@ from tests.billing_app import (
     charge,
     end_delays,
     flow,
+    forgive,
     notify,
     repair,
     run_plan,
@@ -85,7 +87,7 @@ def test_one_item_is_cancelled_with_the_own_runs(flow: LocalFlow, item: str) -> 
     assert set(app.cancel_runs(B)) == {month.id, own.id}
     end_delays(flow)
     assert month.result() == "a,c"
-    assert own.status == "cancelled"
+    assert (month.run_summary().status, own.run_summary().status) == ("done", "cancelled")
     assert "b" not in DONE
     assert not flow.failures()
 
@@ -122,7 +124,49 @@ def test_a_given_up_item_is_omitted(flow: LocalFlow) -> None:
     removed_failures.remove(control, failed_calls.failures(control, failed_calls.Choice()))
     flow.advance("1m")
     assert month.result() == "a,c"
-    assert month.run_summary().has_ended
+    assert month.run_summary().status == "done"
+
+
+@on_sqlite
+def test_all_commands_show_a_map_with_an_omitted_item_as_done(flow: LocalFlow) -> None:
+    month = monthly(omit_cancelled=True)
+    app.cancel_runs(B)
+    month.result()
+    assert [run.status for run in app.list_runs(B)] == ["done"]
+    assert [run.status for run in found_runs.find(flow._control, ("tenant=a",))] == ["done"]
+    assert app.list_runs(status="cancelled") == []
+    assert run_command(flow._control, ["wait", "run", month.id, "--exit-code"])[0] == 0
+
+
+@on_sqlite
+@pytest.mark.parametrize("is_sent", [False, True])
+def test_a_map_that_is_cancelled_as_a_whole_is_not_done(flow: LocalFlow, is_sent: bool) -> None:
+    items = bill.map(TENANTS, omit_cancelled=True)
+    month = items.send() if is_sent else monthly(omit_cancelled=True)
+    month.cancel()
+    flow.advance("2h")
+    assert month.run_summary().status == "cancelled"
+
+
+LATER = notify.options(delay="3d")
+WAITING: dict[str, Callable[[], Any]] = {
+    "sent": lambda: [LATER.send(tenant).id for tenant in "ab"],
+    "sent with keys": lambda: [LATER.options(key=tenant).send(tenant).id for tenant in "ab"],
+    "after a step": lambda: (summarize | LATER).map([["a"], ["b"]], omit_cancelled=True),
+    "after a step, with arguments": lambda: parallel(
+        *(summarize.s([tenant]).then(LATER, text="pay").catch(forgive) for tenant in "ab")
+    ),
+}
+
+
+@pytest.mark.parametrize("plan", WAITING)
+@on_sqlite
+def test_a_delayed_call_is_found_by_its_input(flow: LocalFlow, plan: str) -> None:
+    PLANS[plan] = WAITING[plan]
+    run = run_plan.send(plan)
+    assert [found.id for found in app.list_runs(B)] == app.cancel_runs(B) == [run.id]
+    flow.advance("4d")
+    assert DONE == ["a"]
 
 
 @on_sqlite
