@@ -8,7 +8,6 @@ from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 from typing import Any
 
-from flowctl.client.threads import in_thread
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import address_of
 from flowctl.model.calls.call_queries import CallFilter
@@ -95,7 +94,3 @@ class RunClient:
             address = address_of(control.settings.network, task.socket)
             socket = sockets.find(control, sockets.present_address(control, address))
             return keys.id_of_key(control, socket, key)
-
-    async def in_thread(self, operation: Callable[..., Any], *arguments: Any) -> Any:
-        """Return the result of one of the other methods, without blocking the event loop."""
-        return await in_thread(operation, *arguments)

@@ -8,7 +8,6 @@ from datetime import datetime
 from functools import partial
 from typing import Any, TypeVar
 
-from flowctl.client.threads import in_thread
 from flowctl.client.values import arguments, value_of
 from flowctl.errors import InvalidArguments, InvalidInput
 from flowctl.model.addresses import socket_of
@@ -25,7 +24,6 @@ from flowctl.portable.tasks.tags import to_tags
 from flowctl.services.calls import keyed_schedules
 from flowctl.services.control import Control
 
-T = TypeVar("T")
 Choice = TypeVar("Choice", Catchup, Overlap)
 Opening = Callable[[], AbstractContextManager[tuple[Control, str, Socket | None]]]
 """Gives the cluster, the network, and the socket of the task if there is one, for one operation."""
@@ -71,10 +69,6 @@ class ScheduleClient:
     def delete(self, key: str | None, tags: object) -> int:
         """Delete the selected schedules."""
         return self._change(keyed_schedules.delete, key, tags)
-
-    async def run_async(self, operation: Callable[..., T], /, *args: Any, **kwargs: Any) -> T:
-        """Run an operation in a thread."""
-        return await in_thread(partial(operation, *args, **kwargs))
 
     def _change(
         self, change: Callable[[Control, ScheduleFilter], int], key: str | None, tags: object

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import timedelta
 from decimal import Decimal
 from typing import Any
@@ -67,7 +68,8 @@ def test_a_late_event_fails_as_undelivered_and_can_be_retried(local: LocalFlow) 
     with pytest.raises(CallFailed, match="undelivered: no step waited for this event within 2d"):
         event.result()
     again = dun.send("A")
-    assert paid.send(NINE).id == event.id
+    with pytest.warns(UserWarning, match="equals the earlier event"):
+        assert paid.send(NINE).id == event.id
     assert held(local) == {"events.wait_for_paid@event": 1}
     retry(local)
     assert (again.result(), event.result()) == ("paid 9", again.id)
@@ -100,14 +102,57 @@ def test_a_cancelled_wait_leaves_the_event_to_the_next(flow: LocalFlow) -> None:
 
 def test_an_event_is_free_again_if_its_wait_is_cancelled_after_the_match(flow: LocalFlow) -> None:
     first, second = dun.send("A"), dun.send("A")
-    decided = flow._queue.scheduler._decided
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(decided, "run", lambda: 0)  # the scheduler is away
+    with without_scheduler(flow):
         event = paid.send(NINE)
         assert flow._control.store.traffic.approvals.decisions([event.id])
         first.cancel(run=True)
-    flow.resume()
     assert (second.result(), event.result()) == ("paid 9", second.id)
+
+
+@contextmanager
+def without_scheduler(flow: LocalFlow) -> Iterator[None]:
+    scheduler = flow._queue.scheduler
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(scheduler._decided, "run", lambda: 0)
+        patch.setattr(flow._control.store.traffic.waits, "cancelled", lambda _: [])
+        yield
+    flow.resume()
+
+
+def test_it_is_too_late_to_cancel_an_event_that_a_wait_has_received(flow: LocalFlow) -> None:
+    dunning = dun.send("A")
+    with without_scheduler(flow):
+        event = paid.send(NINE)
+        with pytest.raises(Refused, match="too late"):
+            flow._control.store.traffic.cancels.cancel(event.id)
+    assert (dunning.result(), event.result()) == ("paid 9", dunning.id)
+
+
+def test_no_wait_receives_an_event_whose_cancellation_is_under_way(flow: LocalFlow) -> None:
+    event = paid.send(NINE)
+    with without_scheduler(flow):
+        flow._control.store.traffic.cancels.cancel(event.id)
+        dunning = dun.send("A")
+    assert dunning.run_summary().status == "event"
+
+
+def test_a_received_event_counts_once_although_its_run_was_cancelled(flow: LocalFlow) -> None:
+    first = dun.send("A")
+    with without_scheduler(flow):
+        event = paid.send(NINE)
+        flow._control.store.traffic.cancels.cancel_run(event.id)
+    assert first.result() == "paid 9"
+    with pytest.raises(Refused, match="was cancelled"):
+        paid.send(NINE)
+    assert not dun.send("A").done
+
+
+def test_an_equal_event_for_a_further_wait_is_reported(local: LocalFlow) -> None:
+    run = trial.send(Extension(7, 0), 7, 0)
+    extended.send(Extension(7, 7))
+    with pytest.warns(UserWarning, match="give each send a key"):
+        extended.send(Extension(7, 7))
+    assert run.result() == 7
 
 
 def test_a_cancelled_event_reaches_no_wait(local: LocalFlow) -> None:

@@ -377,8 +377,7 @@ class Task(Sender[P, R]):
 
     async def ahandle(self, *, key: str) -> Handle[R]:
         """Return the same as `handle(key=...)`, without blocking the event loop."""
-        client = sending.dispatcher().run_client(self.app)
-        return await client.in_thread(lambda: self.handle(key=key))  # type: ignore[no-any-return]
+        return await sending.in_thread(lambda: self.handle(key=key))
 
     def schedule(  # noqa: PLR0913 - they are keywords
         self,
@@ -749,8 +748,7 @@ class App:
         self, tags: Tags | None = None, *, status: str | Iterable[str] = (), limit: int = 100
     ) -> list[Run]:
         """Return the same as `list_runs`, without blocking the event loop."""
-        client = sending.dispatcher().run_client(self)
-        return await client.in_thread(client.list_runs, tags, status, limit)  # type: ignore[no-any-return]
+        return await sending.in_thread(lambda: self.list_runs(tags, status=status, limit=limit))
 
     def cancel_runs(self, tags: Tags, *, force: bool = False) -> list[str]:
         """Cancel the work with these tags, and return the IDs of its runs; none if nothing is open.
@@ -765,8 +763,7 @@ class App:
 
     async def acancel_runs(self, tags: Tags, *, force: bool = False) -> list[str]:
         """Do the same as `cancel_runs`, without blocking the event loop."""
-        client = sending.dispatcher().run_client(self)
-        return await client.in_thread(client.cancel_runs, tags, force)  # type: ignore[no-any-return]
+        return await sending.in_thread(lambda: self.cancel_runs(tags, force=force))
 
     def delete_calls(self, tags: Tags, *, force: bool = False) -> DeletedCalls:
         """Delete the records of the ended runs with these tags, with their large values.
@@ -781,8 +778,7 @@ class App:
 
     async def adelete_calls(self, tags: Tags, *, force: bool = False) -> DeletedCalls:
         """Do the same as `delete_calls`, without blocking the event loop."""
-        client = sending.dispatcher().run_client(self)
-        return await client.in_thread(client.delete_calls, tags, force)  # type: ignore[no-any-return]
+        return await sending.in_thread(lambda: self.delete_calls(tags, force=force))
 
     def close(self) -> None:
         """Close the connections, as the end of the program does; the next send opens them again."""

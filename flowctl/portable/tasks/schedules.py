@@ -64,8 +64,7 @@ class UnsavedSchedule(Generic[P]):
 
     async def asave(self, /, *args: P.args, **kwargs: P.kwargs) -> ScheduleSummary:
         """Do the same as `save`, without blocking the event loop."""
-        client = self._client()
-        return await client.run_async(client.save, self, args, kwargs)  # type: ignore[no-any-return]
+        return await sending.in_thread(lambda: self.save(*args, **kwargs))
 
     def _client(self) -> Any:
         return sending.dispatcher().schedule_client(self.task.app, self.task)
@@ -105,19 +104,19 @@ class Schedules:
         self, key: str | None = None, *, tags: Tags | None = None
     ) -> builtins.list[ScheduleSummary]:
         """Return the same as `list`, without blocking the event loop."""
-        return await self._client().run_async(self.list, key, tags=tags)  # type: ignore[no-any-return]
+        return await sending.in_thread(lambda: self.list(key, tags=tags))
 
     async def apause(self, key: str | None = None, *, tags: Tags | None = None) -> int:
         """Do the same as `pause`, without blocking the event loop."""
-        return await self._client().run_async(self.pause, key, tags=tags)  # type: ignore[no-any-return]
+        return await sending.in_thread(lambda: self.pause(key, tags=tags))
 
     async def aresume(self, key: str | None = None, *, tags: Tags | None = None) -> int:
         """Do the same as `resume`, without blocking the event loop."""
-        return await self._client().run_async(self.resume, key, tags=tags)  # type: ignore[no-any-return]
+        return await sending.in_thread(lambda: self.resume(key, tags=tags))
 
     async def adelete(self, key: str | None = None, *, tags: Tags | None = None) -> int:
         """Do the same as `delete`, without blocking the event loop."""
-        return await self._client().run_async(self.delete, key, tags=tags)  # type: ignore[no-any-return]
+        return await sending.in_thread(lambda: self.delete(key, tags=tags))
 
     def _client(self) -> Any:
         return sending.dispatcher().schedule_client(self._app, self._task)

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, NamedTuple, NoReturn
+from typing import Any, NamedTuple, NoReturn, TypeVar
 
 from flowctl import portable
 
+T = TypeVar("T")
 PRIORITIES = ("high", "normal", "low")
 
 
@@ -210,3 +211,10 @@ def dispatcher() -> Dispatcher:
         )
     of_cluster: Dispatcher = portable.load_cluster_dispatcher()
     return of_cluster
+
+
+async def in_thread(operation: Callable[[], T]) -> T:
+    """Return the result of a blocking operation, which runs in a thread of the event loop."""
+    import asyncio  # the running loop has imported it
+
+    return await asyncio.to_thread(operation)

@@ -261,9 +261,7 @@ def messages(
     if socket.spec.named_by:
         from flowctl.services.calls import sent_events  # its imports take time
 
-        sent_events.check(socket, payloads)
-        if not options.key:
-            ids, options = sent_events.ids_by_value(control, socket, payloads, options)
+        ids, options = sent_events.prepare(control, socket, payloads, options, ids)
     payloads = sendable(control, socket.network, payloads, socket.name)
     if socket.task and socket.task.result and not options.is_checked:
         from flowctl.services.calls import argument_checks  # its imports take time

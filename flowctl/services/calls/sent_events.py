@@ -1,13 +1,17 @@
-"""Prepares the events that a sender without the code of the app sends: shell, HTTP or `Flow`."""
+"""Checks the events that programs send, and gives equal values without a key the same ID."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 
 from msgspec import structs
 
-from flowctl.errors import InvalidArguments
+from flowctl.base.clock import within
+from flowctl.errors import InvalidArguments, StateDenied, StateUnavailable
 from flowctl.model.calls import field_paths
+from flowctl.model.calls.awaited_events import socket_pair
+from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.calls.values import ARGUMENTS, JSON, Value
 from flowctl.model.ids import CallId
@@ -16,11 +20,51 @@ from flowctl.portable.formats.fingerprints import fingerprint
 from flowctl.portable.formats.references import MARK
 from flowctl.recipe.load import event_checks
 from flowctl.services.control import Control
-from flowctl.services.records import keys
+from flowctl.services.records import keys, send_warnings
+
+_BY_VALUE = "event:"
+"""Begins a key that follows from the value of an event, as in `Event.send`."""
 
 
-def check(socket: Socket, payloads: Sequence[Payload]) -> None:
-    """Raise `InvalidArguments` unless each payload is an event of the socket, with a name."""
+def prepare(
+    control: Control,
+    socket: Socket,
+    payloads: Sequence[Payload],
+    options: SendOptions,
+    ids: Sequence[CallId],
+) -> tuple[Sequence[CallId], SendOptions]:
+    """Return the IDs and the options for events; `ids` may be those of the key in the options.
+
+    Raises:
+        InvalidArguments: a payload is no event of the socket, or has no name.
+    """
+    _check(socket, payloads)
+    if not options.key:
+        ids, options = _ids_by_value(control, socket, payloads, options)
+    ids = ids or keys.ids_of_send(control, socket, options, range(len(payloads)))
+    if options.key.startswith(_BY_VALUE):
+        with suppress(StateDenied, StateUnavailable), within(keys.TIMEOUT):
+            _warn_of_awaited_repeats(control, socket, dict(zip(ids, payloads, strict=True)))
+    return ids, options
+
+
+def _warn_of_awaited_repeats(
+    control: Control, socket: Socket, events: Mapping[CallId, Payload]
+) -> None:
+    """Warn of repeats that a step would have received if they had been meant as further events."""
+    traffic = control.store.traffic
+    _, waits = socket_pair(socket.queue)
+    for call in traffic.calls.ended_calls(list(events)):
+        name = field_paths.text_at(socket.spec.named_by, Value(events[call.id].body))
+        if traffic.held.counts(HeldQuery(socket=waits, reason=HoldReason.EVENT, partition=name)):
+            send_warnings.warn(
+                f"the event equals the earlier event {call.id} of {socket.name}, so the step that "
+                "waits now does not receive it; if equal values are separate events, give each "
+                "send a key"
+            )
+
+
+def _check(socket: Socket, payloads: Sequence[Payload]) -> None:
     for payload in payloads:
         if problem := _problem(socket, payload):
             remedy = f"flowctl show socket {socket.name} -o yaml"
@@ -39,7 +83,7 @@ def _problem(socket: Socket, payload: Payload) -> str:
     return "" if has_name else event_checks.missing_name(spec)
 
 
-def ids_by_value(
+def _ids_by_value(
     control: Control, socket: Socket, payloads: Sequence[Payload], options: SendOptions
 ) -> tuple[list[CallId], SendOptions]:
     """Return the IDs and the options for events without a key: equal values are one event.
@@ -53,7 +97,6 @@ def ids_by_value(
             message = f"nothing was sent to {socket.name}: an event with binary data needs a key"
             raise InvalidArguments(message)
         hashes = fingerprint(payload.body)
-        # As in `Event.send`.
-        options = structs.replace(options, key="".join(("event:", hashes.whole, *hashes.stored)))
+        options = structs.replace(options, key="".join((_BY_VALUE, hashes.whole, *hashes.stored)))
         ids += keys.ids_of_send(control, socket, options, [0])
     return ids, options

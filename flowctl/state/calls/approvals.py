@@ -246,8 +246,7 @@ def _decisions(database: Database, ids: Collection[str]) -> dict[CallId, Decisio
 def _forget_earlier_decisions(database: Database, calls: Sequence[HeldCall]) -> None:
     """Delete the decisions of calls that begin to wait again; a delivered event stays so."""
     events = [call.message.id for call in calls if call.reason is HoldReason.KEPT]
-    decisions = _decisions(database, events).values()
-    delivered = {found.call_id for found in decisions if found.verdict is Verdict.DELIVERED}
+    delivered = event_matching.find_delivered(database, events)
     for chunk in chunks(sorted(delivered)):
         is_released = DecisionRow.call_id.in_(chunk), DecisionRow.is_released == 1
         update(database, DecisionRow, is_released, is_released=0)

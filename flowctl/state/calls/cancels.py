@@ -48,6 +48,7 @@ from flowctl.state.calls.call_rows import write_omissions
 from flowctl.state.calls.canvas_closing import Closing, close_for_handlers, has_succeeded
 from flowctl.state.calls.canvas_rows import CANCELLED, CanvasRows, patterns_of
 from flowctl.state.calls.dropped import Cancellation, cancelled_names, drop, keys_to_cancel
+from flowctl.state.calls.event_matching import withdraw_event
 from flowctl.state.calls.gathers import forget_progress
 from flowctl.state.calls.join_values import load_values, take
 from flowctl.state.calls.outbox import put
@@ -119,6 +120,7 @@ class Cancels(Repository):
     def _end_wait(self, call_id: CallId, now: datetime) -> bool:
         """Let a call no longer wait for a decision or for an answer; return whether it did."""
         if Waits(self.database).queue_of(call_id):
+            withdraw_event(self.database, call_id)
             return True  # the scheduler returns it to its queue
         # Other joins would pair the values behind it wrongly, or never complete.
         of_call = SlotRow.call_id == call_id, SlotRow.key.startswith(FIELD_KEY)

@@ -19,16 +19,18 @@ from collections.abc import Collection, Iterable
 
 from peewee import SQL
 
+from flowctl.errors import Refused
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.awaited_events import socket_pair
+from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.states import CallStatus
-from flowctl.state.calls.held_calls import lock_held
+from flowctl.state.calls.held_calls import IS_OPEN, is_waiting, lock_held
 from flowctl.state.db.bulk_sql import chunks, delete_keys, insert_new, look_up
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
-from flowctl.state.db.rows import delete, update
-from flowctl.state.db.traffic_tables import DecisionRow
+from flowctl.state.db.rows import delete, select, update
+from flowctl.state.db.traffic_tables import CallRow, DecisionRow, HeldCallRow
 
 RESERVED = 2
 """`is_released` of an event whose wait has not ended yet."""
@@ -62,6 +64,28 @@ def match(database: Database, arrivals: Collection[tuple[QueueName, str]]) -> No
             rows.append((wait, Verdict.RECEIVED.value, "", event, now, "", 0))
             rows.append((event, Verdict.DELIVERED.value, "", wait, now, "", RESERVED))
     insert_new(database, "decision", _COLUMNS, rows)
+
+
+def find_delivered(database: Database, ids: Iterable[str]) -> set[str]:
+    """Return those of these calls that are events, and that a wait has received."""
+    query = "SELECT call_id FROM decision WHERE call_id = {0} AND verdict = 'delivered'"
+    return {id_ for (id_,) in look_up(database, query, [(id_,) for id_ in ids])}
+
+
+def withdraw_event(database: Database, call_id: str) -> None:
+    """Keep all waits from receiving a kept event that is cancelled; other calls are unchanged.
+
+    Raises:
+        Refused: a wait has received the event.
+    """
+    is_kept = HeldCallRow.call_id == call_id, HeldCallRow.reason == HoldReason.KEPT, IS_OPEN
+    sockets = [socket for (socket,) in select(database, [HeldCallRow.socket], *is_kept)]
+    if not sockets:
+        return
+    lock_held(database, sockets)
+    if find_delivered(database, [call_id]):
+        raise Refused(f"it is too late to cancel the event {call_id}: a step has received it")
+    update(database, CallRow, [CallRow.id == call_id, is_waiting()], status=CallStatus.QUEUED)
 
 
 def free_events_of(database: Database, waits: Iterable[str]) -> None:

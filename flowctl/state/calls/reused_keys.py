@@ -85,11 +85,16 @@ class ReusedKeys(Repository):
             elif status == CallStatus.CANCELLED:
                 ended.add(id_)
         open_calls = (Cancellable(id_, recipient) for id_ in unstarted - ended)
-        return {
+        cancelled = {
             *find_cancelled(database, open_calls, confirmed=confirmed),
             *find_cancelled(database, (Cancellable(id_, recipient) for id_ in ended)),
-            *self.deleted_with_dropped_steps(recipient.network, ids),
         }
+        if cancelled:
+            from flowctl.state.calls.event_matching import find_delivered  # few senders need it
+
+            # The run of an event may be cancelled after a wait has received the event.
+            cancelled -= find_delivered(database, cancelled)
+        return cancelled | self.deleted_with_dropped_steps(recipient.network, ids)
 
     @reading
     def deleted_with_dropped_steps(self, network: str, ids: Sequence[CallId]) -> set[CallId]:
