@@ -84,6 +84,18 @@ def test_waits_and_events_with_one_name_meet_in_their_order(local: LocalFlow) ->
     assert failure_types(local) == ["undelivered"]
 
 
+def test_a_list_of_names_shows_that_it_is_cut(local: LocalFlow) -> None:
+    def names() -> str:
+        (wait,) = waits.list_waits(local._control, "billing")
+        return wait.groups_text()
+
+    for invoice in "ABC":
+        dun.send(invoice)
+    assert names() == "A (1), B (1), C (1)"
+    dun.send("D")
+    assert names().endswith("(1) and more")
+
+
 def test_a_key_decides_what_a_repeat_is(local: LocalFlow) -> None:
     run = trial.send(Extension(7, 0), 7, 0)
     for key in ("first", "second", "second"):

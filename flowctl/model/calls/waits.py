@@ -84,10 +84,12 @@ class Wait(Struct, frozen=True, kw_only=True):
     def groups_text(self, most: int = 3) -> str:
         """Return the first groups: `acme (900), globex (20)`, or the fields of joins."""
         about = "~" if self.is_estimate else ""
-        return ", ".join(
-            group.label if self.reason == JOIN else f"{group.label} ({about}{group.count:,})"
-            for group in self.groups[:most]
-        )
+        shown = self.groups[:most]
+        if self.reason == JOIN:
+            return ", ".join(group.label for group in shown)
+        text = ", ".join(f"{group.label} ({about}{group.count:,})" for group in shown)
+        has_more = len(shown) == most and sum(group.count for group in shown) < self.count
+        return f"{text} and more" if has_more else text
 
     def sentence(self, now: datetime, *, with_socket: bool = True) -> str:
         """Return how many wait, for what, where most of them, and since when."""

@@ -105,7 +105,7 @@ def describe_run(control: Control, name: str) -> Sheet:
         kind="run",
         name=row.id,
         properties=tuple((key, reasons if key == "partial" else text) for key, text in properties)
-        + traffic_views.tags_property(tagged),
+        + traffic_views.tags_property(tagged, may_be_cut=len(tagged) >= tags.MOST_SHOWN),
         document=document | {"parts": builtin(parts), "replayed_as": replayed},
         tables=(("Calls", traffic_views.calls(_most_telling(run_calls), now)),),
         texts=_omitted_calls(row.id, len(run_calls) - _CALLS_OF_RUN),

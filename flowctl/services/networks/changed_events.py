@@ -6,15 +6,14 @@ from collections.abc import Iterator
 from contextlib import suppress
 
 from flowctl.base.text.formatting import first_of, plural
-from flowctl.errors import Refused, StateDenied
+from flowctl.errors import StateDenied
 from flowctl.model.addresses import QueueName, named_queue, socket_of
 from flowctl.model.calls.awaited_events import socket_pair
 from flowctl.model.calls.held_calls import HeldQuery
-from flowctl.model.cluster.releases import is_older
 from flowctl.model.networks.flow import SocketSpec
-from flowctl.model.states import AgentStatus
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.load import event_checks
+from flowctl.services.cluster import older_daemons
 from flowctl.services.control import Control
 from flowctl.services.queues import stored_calls
 
@@ -28,7 +27,7 @@ def warnings(control: Control, changes: Changes) -> Iterator[str]:
     """Yield the warnings for events that change or are removed.
 
     Raises:
-        Refused: an event is added, and an agent is too old for it.
+        Refused: an event is added, and a daemon is too old for it.
     """
     for change in changes.of("socket"):
         before, after = (
@@ -40,20 +39,7 @@ def warnings(control: Control, changes: Changes) -> Iterator[str]:
             with suppress(StateDenied):
                 yield from _of_event(control, socket, before, after)
         elif after:
-            _check_agents(control)
-
-
-def _check_agents(control: Control) -> None:
-    old = [
-        agent.name
-        for agent in control.store.fleet.agents()
-        if agent.status is not AgentStatus.STOPPED and is_older(agent.version, _FIRST_RELEASE)
-    ]
-    if old:
-        raise Refused(
-            f"events need flowctl {_FIRST_RELEASE} on all hosts; older: {first_of(old)}",
-            remedy="upgrade them: flowctl host upgrade",
-        )
+            older_daemons.require_release(control, _FIRST_RELEASE, "events")
 
 
 def _of_event(

@@ -11,11 +11,10 @@ from flowctl.base.text.environments import environment_of, title_of
 from flowctl.base.text.formatting import first_of
 from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.model.addresses import address_of
-from flowctl.model.cluster.releases import is_older
 from flowctl.model.networks.flow import NetworkSpec, SocketSpec
-from flowctl.model.states import AgentStatus
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.load import environment_copies
+from flowctl.services.cluster import older_daemons
 from flowctl.services.control import Control
 from flowctl.services.networks import unfinished_removals
 
@@ -103,26 +102,13 @@ def check(control: Control, spec: NetworkSpec, changes: Changes) -> None:
                 remedy=f"name {environments.original_of(other)} without an environment",
             )
     if environment and changes.new:
-        _check_agents(control)
+        older_daemons.require_release(control, _FIRST_RELEASE, "environments")
         if unfinished_removals.find(control, spec.name):
             raise Refused(
                 f"environment {environment} is being deleted",
                 remedy="wait for that command; if it was interrupted: "
                 + unfinished_removals.command_for(spec.name),
             )
-
-
-def _check_agents(control: Control) -> None:
-    old = [
-        agent.name
-        for agent in control.store.fleet.agents()
-        if agent.status is not AgentStatus.STOPPED and is_older(agent.version, _FIRST_RELEASE)
-    ]
-    if old:
-        raise Refused(
-            f"environments need flowctl {_FIRST_RELEASE} on all hosts; older: {first_of(old)}",
-            remedy="upgrade them: flowctl host upgrade",
-        )
 
 
 def check_upgrade(control: Control) -> None:

@@ -318,7 +318,7 @@ class Canvases:
             self.rows.end_patterns(tree.id, item, CallStatus.CANCELLED, changes.now)
             for table in (CanvasNodeRow, CanvasSlotRow):
                 delete(self._database, table, *inside(table, tree.id, item))
-            omission = Arrive(item[:-1], item[-1], Value(b""), is_failure=True)
+            omission = Arrive(item[:-1], item[-1], Value(b""))
             changes.follow(tree, [omission], step.call, step.owner)
         elif isinstance(step.outcome, Failure):
             failure = step.outcome

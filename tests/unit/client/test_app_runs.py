@@ -13,6 +13,7 @@ from flowctl import LocalFlow, parallel
 from flowctl.errors import Refused
 from flowctl.services.calls import failed_calls
 from flowctl.services.runs import found_runs, removed_failures
+from tests import stores
 from tests.advice import run_command
 from tests.billing_app import (
     BROKEN,
@@ -135,6 +136,7 @@ def test_all_commands_show_a_map_with_an_omitted_item_as_done(flow: LocalFlow) -
     assert [run.status for run in app.list_runs(B)] == ["done"]
     assert [run.status for run in found_runs.find(flow._control, ("tenant=a",))] == ["done"]
     assert app.list_runs(status="cancelled") == []
+    assert month.run_summary().parts["tasks.bill"].failed == 0
     assert run_command(flow._control, ["wait", "run", month.id, "--exit-code"])[0] == 0
 
 
@@ -191,6 +193,15 @@ def test_a_map_that_would_end_continues_and_the_rest_is_cancelled(flow: LocalFlo
     assert (own.status, month.status) == ("cancelled", "waiting")
     assert app.cancel_runs(B, force=True) == [month.id]
     assert month.status == "cancelled"
+
+
+@on_sqlite
+def test_an_item_is_not_cancelled_beside_an_older_agent(flow: LocalFlow) -> None:
+    month = monthly(omit_cancelled=True)
+    stores.beat(flow._control.store, "old", version="0.7.0")
+    with pytest.raises(Refused, match=r"need flowctl 0\.8\.0 on all hosts; older: old"):
+        app.cancel_runs(B)
+    assert month.result() == "a,b,c"
 
 
 def test_maps_that_cannot_omit_an_item_are_refused() -> None:

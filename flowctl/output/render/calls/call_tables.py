@@ -356,9 +356,10 @@ def record_document(records: CallRecords) -> dict[str, Any]:
     return document
 
 
-def tags_property(tags: Sequence[Tag]) -> tuple[tuple[str, str], ...]:
+def tags_property(tags: Sequence[Tag], *, may_be_cut: bool = False) -> tuple[tuple[str, str], ...]:
     """Return the tags of a run as a property of a sheet, if it has any."""
-    return (("tags", tags_text(tags)),) if tags else ()
+    note = f" (the first {len(tags)})" if may_be_cut else ""
+    return (("tags", tags_text(tags) + note),) if tags else ()
 
 
 def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet:
