@@ -21,14 +21,15 @@ from flowctl.model.addresses import queue_of
 from flowctl.model.calls.call_queries import CallFilter, Cancelled
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.pointers import read_pointer
+from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import Selector, Tag
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning import tagged_calls
 from flowctl.services.calls import calls, cancellations
 from flowctl.services.control import Control
-from flowctl.services.queues import backlog
-from flowctl.services.records import call_descent, call_selectors
+from flowctl.services.queues import backlog, stored_calls
+from flowctl.services.records import call_descent, call_selectors, send_warnings
 from flowctl.services.runs import (
     queued_item_tags,
     removed_failures,
@@ -116,12 +117,27 @@ def cancel_own_work(
             refusals.append(Refused(f"run {run.id} continues: {reason}", remedy=refusal.remedy))
     requested = [outcome for outcome in requested if _has_effect(outcome)]
     silent = cancellations.await_workers(control, requested) if requested else ()
-    outcomes = run_cancellations.run_outcomes(control, requested, silent)
+    outcomes = _in_time(control, run_cancellations.run_outcomes(control, requested, silent))
     if refusals:
         message = first_of([refusal.message for refusal in refusals])
         cancelled = f"; the work in {plural(len(outcomes), 'other run')} was cancelled"
         raise Refused(message + cancelled * bool(outcomes), remedy=refusals[0].remedy)
     return outcomes
+
+
+def _in_time(control: Control, outcomes: Sequence[Cancelled]) -> list[Cancelled]:
+    """Return the cancellations that have stopped work, and warn of the others."""
+    traffic = control.store.traffic
+    states = traffic.runs.states(outcome.run_id for outcome in outcomes if outcome.only is None)
+    late = {id_ for id_, state in states.items() if state.status is RunStatus.DONE}
+    finished = traffic.retries.find_finished([id_ for one in outcomes for id_ in one.only or ()])
+    late |= {one.run_id for one in outcomes if one.only and finished.issuperset(one.only)}
+    if late:
+        send_warnings.warn(
+            f"the work in {plural(len(late), 'run')} finished before its cancellation took effect: "
+            + first_of(sorted(late))
+        )
+    return [outcome for outcome in outcomes if outcome.run_id not in late]
 
 
 def _refuse_mixed(run: OpenRun) -> None:
@@ -216,27 +232,31 @@ def unread_warning(control: Control, selector: Selector, runs: Sequence[OpenRun]
     tagging = queued_item_tags.tagging_sockets(control, selector)
     sockets = {socket.queue: socket.name for socket in tagging}
     with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
-        depths = backlog.depths(control, sockets)
-        waiting = {sockets[queue]: depth.ready + depth.delayed for queue, depth in depths.items()}
-        known_queued_runs = sum(not run.calls for run in runs)
-        unknown = sum(waiting.values()) - known_queued_runs
-        if unknown > 0 and unknown > sum(_count_known_calls(control, run, sockets) for run in runs):
-            tasks = first_of(sorted(name for name, count in waiting.items() if count))
+        unread = stored_calls.queues_with_untagged_runs(control, sockets)
+        ready = {
+            queue: depth.ready for queue, depth in backlog.due_depths(control, sockets).items()
+        }
+        if any(ready.values()) and sum(ready.values()) > _count_known(control, runs, sockets):
+            unread |= {queue for queue, count in ready.items() if count}
+        if unread:
+            tasks = first_of(sorted(sockets[queue] for queue in unread))
             return (
-                f"waiting calls of {tasks} are not cancelled if only their input has the tag and "
-                "a schedule, an earlier step or a restricted account has sent them; "
-                "cancel these by their IDs"
+                f"waiting calls of {tasks} are not cancelled if their tags are still unknown, as "
+                "for a step or a scheduled call that no worker has received; cancel again later"
             )
     return ""
 
 
-def _count_known_calls(control: Control, run: OpenRun, queues: Container[str]) -> int:
-    """Count the calls of a run that wait in these queues, and whose tags are on record."""
-    known = {call_id for _, call_id in control.store.tags.receivers(run.id)}
-    waiting = {call.id: call.queue for call in control.store.traffic.runs.unrecorded(run.id)}
-    queued = (call for call in run.calls if call.status is CallStatus.QUEUED)
-    waiting |= {call.id: queue_of(call.network, call.socket) for call in queued}
-    return sum(queue in queues and call_id in known for call_id, queue in waiting.items())
+def _count_known(control: Control, runs: Sequence[OpenRun], queues: Container[str]) -> int:
+    """Count the calls of these runs that are ready in the queues, and whose tags are on record."""
+    ids: set[str] = {run.id for run in runs if not run.calls}
+    for run in (run for run in runs if run.calls):
+        known = {call_id for _, call_id in control.store.tags.receivers(run.id)}
+        waiting = {call.id: call.queue for call in control.store.traffic.runs.unrecorded(run.id)}
+        queued = (call for call in run.calls if call.status is CallStatus.QUEUED)
+        waiting |= {call.id: queue_of(call.network, call.socket) for call in queued}
+        ids |= {id_ for id_, queue in waiting.items() if queue in queues and id_ in known}
+    return len(ids - stored_calls.due_times(control, ids).keys())
 
 
 def _combined(first: OpenRun, second: OpenRun) -> OpenRun:

@@ -12,7 +12,7 @@ import pytest
 from flowctl import LocalFlow, parallel
 from flowctl.errors import Refused
 from flowctl.services.calls import failed_calls
-from flowctl.services.runs import found_runs, removed_failures
+from flowctl.services.runs import found_runs, removed_failures, tagged_cancellations
 from tests import stores
 from tests.advice import run_command
 from tests.billing_app import (
@@ -71,6 +71,27 @@ def test_nothing_to_cancel_is_no_error(flow: LocalFlow) -> None:
     assert app.cancel_runs(B) == []
     notify.send("b")
     assert asyncio.run(app.acancel_runs(B)) == []
+
+
+def test_the_delayed_calls_of_others_cause_no_warning(
+    flow: LocalFlow, caplog: pytest.LogCaptureFixture
+) -> None:
+    own, _ = (notify.options(delay="1h").send(tenant) for tenant in "ba")
+    assert app.cancel_runs(B) == [own.id]
+    assert "are not cancelled" not in caplog.text
+    flow._control.store._database.execute("DELETE FROM run_tag")  # as for a restricted sender
+    app.cancel_runs(B)
+    assert "waiting calls of tasks.notify are not cancelled" in caplog.text
+
+
+@on_sqlite
+def test_a_run_that_finishes_first_is_not_reported_as_cancelled(
+    flow: LocalFlow, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    early, late = (notify.options(delay=delay).send("b") for delay in ("1m", "1d"))
+    monkeypatch.setattr(tagged_cancellations, "_refuse_mixed", lambda _: flow.advance("2m"))
+    with pytest.warns(UserWarning, match=f"before its cancellation took effect: {early.id}"):
+        assert app.cancel_runs(B) == [late.id]
 
 
 ITEMS: dict[str, Callable[[], Any]] = {
