@@ -176,13 +176,15 @@ class StateLaws:
         dropped = {c.id for c in self._trial.calls_with(CallStatus.CANCELLED) if c.is_caught}
         succeeded = [a for a in attempts if a.succeeded and a.call not in dropped]
         found = self._views_of(run).result(self._trial.address(node.name))
+        # Without a result, it is that of the call that ran instead of a debounced one, or of what followed it.
+        later = set() if succeeded or node.composes else self._successor_runs(run)
+        instead = (a for a in observed.attempts if a.run in later and a.socket == node.name)
+        of_successors = {a.outputs[0] for a in instead if a.succeeded}
         # The ledger does not show how a composition has ended, nor in which run a join continues this one.
         if node.composes or (shared and not attempts):
-            allowed = {text for name, text in expected.results if name == node.name}
-        elif not succeeded and (later := self._successor_runs(run)):
-            # The result is that of the call that ran instead of a debounced one, or of what followed it.
-            instead = (a for a in observed.attempts if a.run in later and a.socket == node.name)
-            allowed = {a.outputs[0] for a in instead if a.succeeded}
+            allowed = of_successors | {text for name, text in expected.results if name == node.name}
+        elif later:
+            allowed = of_successors
         else:
             is_whole = all(_is_guarded(attempt, expected) for attempt in _failed(attempts))
             allowed = {succeeded[0].outputs[0]} if len(succeeded) == 1 and is_whole else set()
