@@ -144,7 +144,8 @@ def test_both_releases_serve_one_network(
 
     # Both workers confirm a cancellation and answer a backup.
     assert len(store.worker_reports.processes()) == 2
-    cancelled = json.loads(net.command("cancel", "0" * 32, "-o", "json"))
+    delayed = net.command("send", "p.held", "0", "--delay", "1h").strip()
+    cancelled = json.loads(net.command("cancel", delayed, "-o", "json"))
     assert cancelled["unconfirmed"] == []
     position = store.traffic.cancels.last_cancellation()
     assert store.worker_reports.unconfirmed_workers(position) == []
