@@ -389,7 +389,7 @@ class Store:
                 raise
 
     def check_for_sender(self) -> None:
-        """Check the schema version for a sender, which also works with that of 0.7.0.
+        """Check the schema version for a sender, which works with each from that of 0.7.0 on.
 
         Raises:
             SchemaMismatch: the schema is older than that, or a later migration excludes this
@@ -401,7 +401,7 @@ class Store:
         try:
             self.check_compatible()
         except SchemaMismatch as error:
-            if error.found != PREVIOUS_SCHEMA:
+            if not PREVIOUS_SCHEMA <= error.found < error.required:
                 raise
             # They would ignore the handlers of a composition. An account that may only call
             # cannot look for them, and sends no compositions.

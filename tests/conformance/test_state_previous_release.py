@@ -329,11 +329,12 @@ def test_its_workers_are_known_by_their_release(store: Store, old: PreviousStore
     assert set(store.worker_reports.releases().values()) == {__version__}
 
 
-def test_a_sender_writes_the_history_before_the_migration(tmp_path: Path) -> None:
+@pytest.mark.parametrize("schema", [PREVIOUS.schema, 53])
+def test_a_sender_writes_the_history_before_the_migration(tmp_path: Path, schema: int) -> None:
     with closing(open_store(f"sqlite:///{tmp_path / 'state.db'}")) as store:
         database = store.scheduling.database
         database.driver.create()
-        database.run(lambda: Schema(database).migrate_to(PREVIOUS.schema), Mode.WRITE)
+        database.run(lambda: Schema(database).migrate_to(schema), Mode.WRITE)
         store.check_for_sender()
         now = database.clock.now()
         store.journal.add(Entry(at=now, who="ann", interface="python", command="", action="cancel"))
