@@ -87,8 +87,8 @@ def socket_names(database: Database, network: str) -> SocketNames:
 def rename(database: Database, old: QueueName, new: QueueName, *, merges: bool = False) -> None:
     """Record the new name of a queue, or of all that begin with a name and a dot.
 
-    Waiting work follows. A removed object may have left schedules, due times and used values of
-    joins under the new name. These are deleted, unless the queue `merges` into one that exists.
+    Waiting work follows. A removed object may have left due times and used values of joins under
+    the new name. These are deleted, unless the queue `merges` into one that exists.
     """
     network = network_of(new)
     former_network = network_of(old)
@@ -99,7 +99,7 @@ def rename(database: Database, old: QueueName, new: QueueName, *, merges: bool =
     _write(database, network, old, new, keeps_keys=True)
     if not merges:
         forget_former_values(database, new)
-        delete_schedules(database, is_covered(ScheduleRow.socket, new))
+        _delete_replaced_schedules(database, old, new)
         delete(database, FireRow, is_covered(FireRow.socket, new))
         for table in (ScheduleRow, FireRow):
             rename_in(database, table.socket, old, new)
@@ -268,6 +268,23 @@ def _rename_waiting(
         reopen_waits(database, socket)
     if is_network:
         rename_in(database, TrashRow.origin, old, new)
+
+
+def _delete_replaced_schedules(database: Database, old: QueueName, new: QueueName) -> None:
+    """Delete the schedules that a removed object has left under a new name, if they cannot stay.
+
+    Those of a deleted network cannot. The stranded run-time schedules of a socket fire again,
+    unless the renamed socket has a schedule with the same key.
+    """
+    is_left = is_covered(ScheduleRow.socket, new)
+    if network_of(old) == network_of(new):
+        arriving = ScheduleRow.alias("arriving")
+        same_key = arriving.select(arriving.id).where(
+            arriving.socket == _renamed(ScheduleRow.socket, new, old),
+            arriving.key == ScheduleRow.key,
+        )
+        is_left &= fn.EXISTS(same_key)
+    delete_schedules(database, is_left)
 
 
 def rename_in(database: Database, column: Any, old: str, new: str, *where: Any) -> None:
