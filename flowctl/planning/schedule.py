@@ -37,8 +37,12 @@ class MissedTimes(Struct, frozen=True):
     """At most `AT_ONCE`: there may be more."""
 
 
-def times_to_fire(schedule: Schedule, after: datetime, now: datetime) -> list[datetime]:
+def times_to_fire(
+    schedule: Schedule, after: datetime, now: datetime, *, queued_at: datetime | None = None
+) -> list[datetime]:
     """Return the due times after `after` to fire now, oldest first, by the catchup policy.
+
+    Since `queued_at`, the schedule has only waited behind other schedules, which is not missing it.
 
     Raises:
         InvalidInput: the schedule cannot be read.
@@ -46,7 +50,7 @@ def times_to_fire(schedule: Schedule, after: datetime, now: datetime) -> list[da
     if schedule.catchup is Catchup.ALL:
         return list(islice(_until(schedule, after, now), AT_ONCE))
     due = latest(schedule, after, now)
-    if due is None or (schedule.catchup is Catchup.SKIP and due <= now - TOLERANCE):
+    if due is None or (schedule.catchup is Catchup.SKIP and due <= (queued_at or now) - TOLERANCE):
         return []
     return [due]
 

@@ -26,20 +26,22 @@ from flowctl.model.cluster.schedule_steps import ScheduleStep
 from flowctl.model.networks.schedule import Overlap
 from flowctl.model.networks.stored_schedules import StoredSchedule
 from flowctl.planning import socket_state
-from flowctl.planning.schedule import AT_ONCE
+from flowctl.planning.schedule import AT_ONCE, TOLERANCE
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import CachedFlows, FlowCache
 from schedulerd.queues.outbox import publish
 from schedulerd.schedules.declared import DeclaredSchedules
 from schedulerd.schedules.overlap import ScheduledRuns
-from schedulerd.schedules.steps import plan_rest, plan_step, skipped
+from schedulerd.schedules.steps import plan_hold, plan_step, skipped
 
 log = logging.getLogger(__name__)
 
 SHORTEST, LONGEST = 0.01, 5.0
 """Bounds of the seconds between checks. A check also finds new run-time schedules."""
 BATCH = 500
-"""The due schedules in one transaction, which also delays the renewal of the lease."""
+"""The due run-time schedules in one transaction, which delays the renewal of the lease."""
+LONGEST_PLANNING = 0.5
+"""Seconds after which a batch ends early; counting the due times of a long outage is slow."""
 SET_BACK = timedelta(hours=3)
 """A clock that is set back by more was wrong, as for cron(8).
 
@@ -52,6 +54,13 @@ class _Waiting(NamedTuple):
 
     socket: QueueName
     fires: list[Fire]
+
+
+class _Backlog(NamedTuple):
+    """A series of batches, each of which has left due schedules for the next."""
+
+    began_at: datetime
+    continued_at: datetime
 
 
 class Cron:
@@ -69,6 +78,7 @@ class Cron:
         self._waiting: dict[QueueName, _Waiting] = {}
         self._runs = ScheduledRuns(control)
         self._next_check: datetime | None = None
+        self._backlog: _Backlog | None = None
         self._latest: datetime | None = None
         """The latest time of the clock since the positions of the schedules were checked."""
 
@@ -78,6 +88,10 @@ class Cron:
         Raises:
             Conflict: another scheduler leads.
         """
+        backlog = self._backlog
+        self._backlog = None
+        is_continued = backlog and timedelta() <= now - backlog.continued_at < TOLERANCE
+        queued_at = backlog.began_at if backlog and is_continued else now
         model = self._flow_cache.fresh()
         if model.revision != self._revision:
             self._follow(model, now)
@@ -86,19 +100,19 @@ class Cron:
             self._latest = now
         self._latest = max(self._latest, now)
         self.check_runs(self._control.clock.monotonic())
-        self._next_check = self._schedules.next_check()
-        chosen = self._read_ready()
-        if self._next_check is not None and self._next_check <= now:
-            chosen |= {stored.fire_name: stored for stored in self._schedules.due(now, BATCH)}
+        chosen = self._read_batch(now)
         if not chosen:
             return 0
         try:
-            return self._advance(chosen.values(), now)
+            calls = self._advance(chosen, now, queued_at)
         except BaseException:
             # Only the database knows what was written.
             self._revision = -1
             self._runs = ScheduledRuns(self._control)
             raise
+        if self.seconds_to_due_time(now) <= 0:
+            self._backlog = _Backlog(queued_at, now)
+        return calls
 
     def rest(self, now: datetime) -> float:
         """Return the seconds until the next due time or check of a run, as far as it is known."""
@@ -122,14 +136,25 @@ class Cron:
             if name not in self._runs.holding and waiting.socket in self._served:
                 yield name
 
-    def _read_ready(self) -> dict[QueueName, StoredSchedule]:
+    def _read_batch(self, now: datetime) -> Collection[StoredSchedule]:
+        """Return the schedules to handle now; a declared one never waits for run-time ones."""
+        self._next_check = self._schedules.next_check()
+        chosen = self._read_ready()
+        if self.seconds_to_due_time(now) <= 0:
+            chosen += self._schedules.due_declared(now) + self._schedules.due_keyed(now, BATCH)
+        chosen.sort(key=lambda stored: bool(stored.key))
+        return {stored.fire_name: stored for stored in chosen}.values()
+
+    def _read_ready(self) -> list[StoredSchedule]:
         names = list(islice(self._ready(), BATCH))
         ready = self._schedules.named(names) if names else {}
         for deleted in set(names) - ready.keys():
             del self._waiting[deleted]
-        return ready
+        return list(ready.values())
 
-    def _advance(self, chosen: Collection[StoredSchedule], now: datetime) -> int:
+    def _advance(
+        self, chosen: Collection[StoredSchedule], now: datetime, queued_at: datetime
+    ) -> int:
         """Handle the due times of these schedules, and return the number of calls."""
         exclusive = {
             stored.fire_name
@@ -140,13 +165,16 @@ class Cron:
         planned: list[ScheduleStep] = []
         left: dict[QueueName, list[Fire]] = {}
         size = 0
+        clock = self._control.clock
+        deadline = clock.monotonic() + LONGEST_PLANNING
         for stored in chosen:
             name = stored.fire_name
-            step, left[name] = self._plan(stored, busy[name][0] if name in busy else "", now)
+            busy_run = busy[name][0] if name in busy else ""
+            step, left[name] = self._plan(stored, busy_run, now, queued_at)
             planned.append(step)
             size += len(step.fires)
-            if size >= AT_ONCE:  # the others are still due at the next check
-                break
+            if size >= AT_ONCE or clock.monotonic() >= deadline:
+                break  # the others are still due at the next check
         steps, messages = self._schedules.advance(planned, term=self._term)
         calls = 0
         for step in steps:
@@ -163,20 +191,20 @@ class Cron:
         return calls
 
     def _plan(
-        self, stored: StoredSchedule, busy_run: str, now: datetime
+        self, stored: StoredSchedule, busy_run: str, now: datetime, queued_at: datetime
     ) -> tuple[ScheduleStep, list[Fire]]:
         """Return the step for a schedule, and the due times that wait afterwards."""
         waiting = self._waiting.get(stored.fire_name)
         fires = waiting.fires if waiting else []
         if stored.socket not in self._served:
-            return plan_rest(stored, fires, is_held=True)
+            return plan_hold(stored, fires)
         try:
-            return plan_step(stored, fires, busy_run, now)
+            return plan_step(stored, fires, busy_run, now, queued_at)
         except (InvalidInput, ArithmeticError, ValueError, OSError) as error:
             # For example, only the host of its program knows the time zone. Like a held schedule,
             # it is tried again after the next change of the desired state.
-            log.error("invalid schedule of %s: %s", stored.socket, error)
-            return plan_rest(stored, [], is_held=True)
+            log.error("cannot read the schedule %s: %s", stored.address, error)
+            return plan_hold(stored, [])
 
     def _note_waiting(self, stored: StoredSchedule, fires: list[Fire], holding: list[str]) -> None:
         name = stored.fire_name

@@ -38,11 +38,16 @@ Fired = tuple[Fire, Outgoing | None]
 
 
 def plan_step(
-    stored: StoredSchedule, waiting: Sequence[Fire], busy_run: str, now: datetime
+    stored: StoredSchedule,
+    waiting: Sequence[Fire],
+    busy_run: str,
+    now: datetime,
+    queued_at: datetime,
 ) -> tuple[ScheduleStep, list[Fire]]:
     """Return the step for a schedule whose socket runs, and the due times that wait afterwards.
 
     `busy_run` is a run with which the next one must not overlap; empty if there is none.
+    `queued_at` is the time since which the leader has fired schedules without a pause.
 
     Raises:
         InvalidInput: the schedule cannot be read.
@@ -50,7 +55,7 @@ def plan_step(
     schedule = stored.schedule
     zone_of(schedule)
     dropped, waiting = _drop_paused(stored, waiting)
-    decided = [] if schedule.paused else _decide(stored, now)
+    decided = [] if schedule.paused else _decide(stored, now, queued_at)
     known = {fire.due_at for fire in waiting}
     new = [(fire, is_due) for fire, is_due in decided if fire.due_at not in known]
     due = [fire for fire, is_due in new if is_due]
@@ -76,17 +81,15 @@ def plan_step(
     return step, [replace(fire, missed="") for fire in wait]
 
 
-def plan_rest(
-    stored: StoredSchedule, waiting: Sequence[Fire], *, is_held: bool
-) -> tuple[ScheduleStep, list[Fire]]:
-    """Return the same for a schedule that sends nothing: one that is held, or cannot be read."""
+def plan_hold(stored: StoredSchedule, waiting: Sequence[Fire]) -> tuple[ScheduleStep, list[Fire]]:
+    """Return the same for a schedule whose socket does not run, or that cannot be read."""
     dropped, waiting = _drop_paused(stored, waiting)
     step = ScheduleStep(
         stored=stored,
         fires=_with_subject(dropped, stored),
         handled_until=stored.handled_until,
         check_at=None,
-        is_held=is_held,
+        is_held=True,
     )
     return step, waiting
 
@@ -117,10 +120,10 @@ def _with_subject(fires: Sequence[Fired], stored: StoredSchedule) -> list[Fired]
     ]
 
 
-def _decide(stored: StoredSchedule, now: datetime) -> list[tuple[Fire, bool]]:
+def _decide(stored: StoredSchedule, now: datetime, queued_at: datetime) -> list[tuple[Fire, bool]]:
     """Return the due times to handle now, and whether `catchup` lets each of them run."""
     schedule = stored.schedule
-    due_times = times_to_fire(schedule, stored.handled_until, now)
+    due_times = times_to_fire(schedule, stored.handled_until, now, queued_at=queued_at)
     left_out = missed_times(schedule, stored.handled_until, now, due_times)
     # What `catchup: all` makes up for must not be skipped as an overlap.
     is_late = (

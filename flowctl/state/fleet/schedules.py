@@ -149,10 +149,17 @@ class Schedules(Repository):
         return rows[0][0] if rows else None
 
     @reading
-    def due(self, now: datetime, limit: int, *, with_payload: bool = True) -> list[StoredSchedule]:
-        """Return the schedules that the scheduler has to read, those due longest first."""
-        is_due = Row.check_at <= now
-        return self._load(is_due, order=(Row.check_at,), limit=limit, with_payload=with_payload)
+    def due_declared(self, now: datetime) -> list[StoredSchedule]:
+        """Return the declared schedules that the scheduler has to read."""
+        return self._load(_IS_DECLARED, Row.check_at <= now, order=(Row.socket,), with_payload=True)
+
+    @reading
+    def due_keyed(
+        self, now: datetime, limit: int, *, with_payload: bool = True
+    ) -> list[StoredSchedule]:
+        """Return the same of the run-time schedules, those due longest first."""
+        is_due = _HAS_KEY, Row.check_at <= now
+        return self._load(*is_due, order=(Row.check_at,), limit=limit, with_payload=with_payload)
 
     @writing
     def declare(

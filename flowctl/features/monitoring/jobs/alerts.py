@@ -279,8 +279,8 @@ class AlertMonitor:
         }
         # A socket has one reading for all its schedules: that of the one that is due longest.
         schedules = self._control.store.schedules
-        for stored in schedules.due(now, _MOST_OVERDUE, with_payload=False):
-            if stored.key and stored.check_at and stored.socket not in model.held:
+        for stored in schedules.due_keyed(now, _MOST_OVERDUE, with_payload=False):
+            if stored.check_at and stored.socket not in model.held:
                 seconds = (now - stored.check_at).total_seconds()
                 late[stored.socket] = max(late.get(stored.socket) or 0.0, seconds)
         return {("schedule", *split_queue(queue), "late"): late[queue] for queue in late}
