@@ -1,11 +1,12 @@
 """Run-time schedules: those that programs create for a socket, each under a key.
 
-They are no part of a recipe. Like sends, their changes need the right to call the socket, ignore
-locks, and are not in the history.
+They are no part of a recipe. Like sends, a program's changes need the right to call the socket,
+ignore locks, and are not in the history. Commands add both (`schedules.py`).
 """
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import datetime
 from typing import NamedTuple
 
@@ -22,6 +23,7 @@ from flowctl.planning.schedule import next_due, zone_of
 from flowctl.portable.formats.references import MARK
 from flowctl.portable.tasks.durations import LONGEST_DELAY
 from flowctl.recipe.load.schedules import cron_problem, is_zone
+from flowctl.services.cluster import older_daemons
 from flowctl.services.control import Control
 
 MAX_TEXT = 200
@@ -29,6 +31,7 @@ MAX_TEXT = 200
 MAX_PAYLOAD = 65_536
 """Bytes of the arguments as JSON."""
 SHORTEST_INTERVAL = 1.0
+_FIRST_RELEASE = "0.8.0"
 
 
 class NewSchedule(NamedTuple):
@@ -97,6 +100,12 @@ def delete(control: Control, only: ScheduleFilter) -> int:
 def require_table(control: Control) -> None:
     """Raise `SchemaMismatch` on an older schema, which a sender otherwise accepts."""
     control.store.check_compatible()
+
+
+def require_daemons(control: Control) -> None:
+    """Raise `Refused` while an older scheduler runs, which as the leader would fire nothing."""
+    with suppress(StateDenied):  # an account that may only call; `status` then reports the delay
+        older_daemons.require_release(control, _FIRST_RELEASE, "run-time schedules")
 
 
 def present_network(control: Control, name: str) -> str:

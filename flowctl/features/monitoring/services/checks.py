@@ -365,10 +365,15 @@ def _recent_skips(observation: Observation) -> list[Event]:
     )
 
 
-def _schedules(observation: Observation) -> Iterator[Finding]:
-    """Yield stranded schedules, and the times that the default of `catchup` has just left out."""
-    store = observation.control.store
+def _silent_schedules(observation: Observation) -> Iterator[Finding]:
     yield from keyed_schedule_checks.stranded(observation.control, observation.network)
+    if observation.leader:
+        yield from keyed_schedule_checks.not_fired(observation.control, observation.processors)
+
+
+def _schedules(observation: Observation) -> Iterator[Finding]:
+    """Yield the times that `overlap` or the default of `catchup` has just left out."""
+    store = observation.control.store
     events = _recent_skips(observation)
     for stored in keyed_schedule_checks.skipping(observation.control, events):
         if not stored.schedule.paused:
@@ -378,7 +383,7 @@ def _schedules(observation: Observation) -> Iterator[Finding]:
     skips = [event for event in events if f"catchup: {Catchup.ONCE}" in event.note]
     if not skips:
         return
-    yield from keyed_schedule_checks.missed(skips)
+    yield from keyed_schedule_checks.missed(observation.control, skips)
     for socket in store.flows.sockets(observation.network):
         if not (socket.spec.schedule and socket.spec.schedule.cron):
             continue
@@ -592,6 +597,7 @@ CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (
     _failures,
     _joins,
     _webhooks,
+    _silent_schedules,
     _schedules,
     _held_schedules,
     _library,

@@ -2,18 +2,32 @@
 
 from __future__ import annotations
 
+import shlex
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from datetime import timedelta
+from itertools import islice
 
-from flowctl.base.text.formatting import plural
-from flowctl.model.addresses import address_of, named_queue, network_of, socket_of
+from flowctl.base.text.formatting import duration, plural
+from flowctl.model.addresses import (
+    address_of,
+    named_queue,
+    network_of,
+    socket_name,
+    socket_of,
+)
 from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.model.cluster.releases import PREVIOUS
+from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.stored_schedules import ALL_KEYS, ScheduleFilter, StoredSchedule
+from flowctl.planning import socket_state
 from flowctl.services.control import Control
 
 _MOST_CHECKED = 10
-"""The schedules whose runs are searched for one that holds them."""
+"""The schedules that are looked up for a list of events."""
+_OVERDUE_AFTER = timedelta(minutes=2)
+"""A leader needs up to a minute for 10,000 schedules that are due at once."""
 
 
 def stranded(control: Control, network: str) -> Iterator[Finding]:
@@ -35,35 +49,75 @@ def stranded(control: Control, network: str) -> Iterator[Finding]:
             )
 
 
-def missed(events: Sequence[Event]) -> Iterator[Finding]:
+def not_fired(control: Control, processors: Sequence[Processor]) -> Iterator[Finding]:
+    """Yield the sockets of these processors whose schedules the leader does not fire."""
+    served = {
+        named_queue(processor.network, name)
+        for processor in processors
+        for name in (socket_name(processor.name, socket.name) for socket in processor.spec.sockets)
+        if socket_state.should_run(processor, name)
+    }
+    schedules = control.store.schedules
+    for queue in sorted(served.intersection(schedules.held_sockets())):
+        yield Finding(
+            "schedules",
+            Severity.WARNING,
+            f"the scheduler cannot read some schedules of {socket_of(queue)}, which do not fire",
+            "read the log of the leader; if a time zone is unknown, update tzdata on its host"
+            " and restart it",
+            network=network_of(queue),
+        )
+    now = control.clock.now()
+    for stored in schedules.due_keyed(now - _OVERDUE_AFTER, 1, with_payload=False):
+        if stored.check_at and stored.socket in served:
+            late = duration((now - stored.check_at).total_seconds())
+            yield Finding(
+                "schedules",
+                Severity.WARNING,
+                f"run-time schedules are up to {late} late, such as {stored.name}",
+                f"flowctl ls schedulers; a leader of {PREVIOUS} fires none of them",
+                network=network_of(stored.socket),
+            )
+
+
+def missed(control: Control, events: Sequence[Event]) -> Iterator[Finding]:
     """Yield one finding for each socket whose run-time schedules have left out times."""
     by_socket = defaultdict[tuple[str, str], list[Event]](list)
     for event in events:
-        socket, _, key = event.object.partition(":")
-        if key:
-            by_socket[event.network, socket].append(event)
+        by_socket[event.network, event.object.partition(":")[0]].append(event)
     for (network, socket), of_socket in by_socket.items():
-        last = of_socket[-1]
-        others = "; so have others" if any(one.object != last.object for one in of_socket) else ""
+        if not (newest := list(islice(_with_schedules(control, of_socket), 2))):
+            continue
+        last, stored = newest[0]
+        others = "; so have others" if len(newest) > 1 else ""
+        backfill = f"flowctl schedule backfill {shlex.quote(stored.address)} --from TIME"
         yield Finding(
             "schedules",
             Severity.NOTICE,
             f"schedule {last.object} has {last.note}{others}",
-            "flowctl events schedule; to run them: flowctl schedule backfill TASK:KEY --from TIME",
+            f"flowctl events schedule; to run them: {backfill}",
             kind="socket",
             name=socket,
             network=network,
         )
 
 
-def skipping(control: Control, events: Sequence[Event]) -> Iterator[StoredSchedule]:
-    """Yield the run-time schedules of the newest of these events that report an overlap."""
-    names = dict.fromkeys(
-        (event.network, event.object)
-        for event in reversed(events)
-        if ":" in event.object and "overlap: " in event.note
-    )
-    for network, name in list(names)[:_MOST_CHECKED]:
-        socket, _, key = name.partition(":")
-        only = ScheduleFilter(socket=named_queue(network, socket), key=key)
-        yield from control.store.schedules.find(only, with_payload=False)
+def skipping(control: Control, events: Sequence[Event]) -> list[StoredSchedule]:
+    """Return the run-time schedules of the newest of these events that report an overlap."""
+    overlaps = [event for event in events if "overlap: " in event.note]
+    return [stored for _, stored in _with_schedules(control, overlaps)]
+
+
+def _with_schedules(
+    control: Control, events: Sequence[Event]
+) -> Iterator[tuple[Event, StoredSchedule]]:
+    """Yield the last event of some run-time schedules that still exist, newest first."""
+    last: dict[tuple[str, str], Event] = {}
+    for event in reversed(events):
+        if ":" in event.object:
+            last.setdefault((event.network, event.object), event)
+    for event in islice(last.values(), _MOST_CHECKED):
+        socket, _, key = event.object.partition(":")
+        only = ScheduleFilter(socket=named_queue(event.network, socket), key=key)
+        for stored in control.store.schedules.find(only, with_payload=False):
+            yield event, stored
