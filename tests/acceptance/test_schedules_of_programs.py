@@ -75,5 +75,6 @@ def test_a_program_saves_schedules_that_commands_and_releases_know(cluster: Clus
     assert "2 run-time schedules, which will be stranded" in " ".join(renamed.split())
     assert statuses(cluster) == {"acme/often": "stranded", "bolt": "stranded"}
     assert "tasks.report was removed, but has 2" in cluster.invoke("status").stdout
-    cluster.flowctl("schedule", "rm", "report:*")
+    assert "Permanently delete 2" in cluster.invoke("schedule", "rm", "report:*").stderr
+    cluster.flowctl("schedule", "rm", "report:*", "-y")
     assert statuses(cluster) == {}

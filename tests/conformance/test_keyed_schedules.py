@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import io
 import json
 from collections.abc import Iterator
 from datetime import timedelta
 from pathlib import Path
+from unittest.mock import Mock
+from zoneinfo import ZoneInfoNotFoundError
 
 import pytest
 from msgspec.structs import replace
 
 from flowctl.base.config.settings import load
-from flowctl.errors import NotFound
+from flowctl.errors import NotFound, Refused
+from flowctl.features.backup.services import backups
+from flowctl.features.monitoring.jobs.alerts import AlertMonitor
 from flowctl.features.monitoring.services import keyed_schedule_checks
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.reports import Fire
@@ -25,7 +30,7 @@ from flowctl.recipe.changes.diff import diff
 from flowctl.services.calls import backfills, keyed_schedules, schedules
 from flowctl.services.control import Control, open_control
 from flowctl.services.leader.flow_cache import FlowCache
-from flowctl.services.networks import affected, affected_schedules, sockets
+from flowctl.services.networks import affected, affected_schedules, sockets, undo
 from flowctl.state.store import Store
 from schedulerd.schedules import cron as cron_module
 from schedulerd.schedules.cron import Cron
@@ -52,6 +57,23 @@ def save(control: Control, key: str, **options: object) -> None:
     schedule = Schedule(**{"every": 60, "payload": json.dumps({"tenant": key})} | options)
     new = keyed_schedules.NewSchedule(key, schedule, (f"tenant={key}",))
     keyed_schedules.save(control, sockets.find(control, "report"), new)
+
+
+def declare(control: Control, schedule: Schedule) -> None:
+    tick = SocketSpec(name="report", task="report", schedule=schedule)
+    processor = replace(stores.processor("tasks", "report"), sockets=(tick,))
+    stores.apply(control.store, NetworkSpec(name="shop", processors=(processor,)))
+
+
+def not_fired(control: Control) -> list[str]:
+    findings = keyed_schedule_checks.not_fired(control, control.store.flows.processors(""))
+    return [finding.text for finding in findings]
+
+
+def lateness(control: Control) -> object:
+    model = FlowCache(control).fresh()
+    monitor = AlertMonitor(control, Mock(), Mock(), 0)
+    return monitor._schedules(model, model.processors, control.clock.now())
 
 
 def lead(control: Control) -> Cron:
@@ -87,6 +109,111 @@ def test_a_new_leader_fires_the_rest_of_a_burst_once(control, monkeypatch) -> No
     assert fire(control, lead(control)) == 6
     assert fire(control, first) == 0
     assert tenants(control) == list("abcdefghij")
+
+
+def test_a_burst_delays_no_declared_schedule_and_skips_nothing(control, monkeypatch) -> None:
+    monkeypatch.setattr(cron_module, "BATCH", 1)
+    declare(control, Schedule(every=620, payload='{"tenant": "declared"}'))
+    for key in "abcd":
+        save(control, key, every=600, catchup=Catchup.SKIP)
+    cron = lead(control)
+    control.broker.declare(cron._flow_cache.fresh().queues)
+
+    def batch(seconds: float) -> int:
+        control.clock.pass_(seconds)
+        return cron.fire(control.clock.now())
+
+    assert [batch(seconds) for seconds in (600, 20, 20)] == [1, 2, 1]
+    assert batch(40) == 0  # the leader was interrupted, so this time is missed
+    assert len(control.store.events.list("schedule")) == 1
+
+
+def test_slow_planning_ends_a_batch(control, monkeypatch) -> None:
+    for key in "abcde":
+        save(control, key)
+    plan_step = cron_module.plan_step
+
+    def plan_slowly(*arguments):
+        control.clock.pass_(0.3)
+        return plan_step(*arguments)
+
+    monkeypatch.setattr(cron_module, "plan_step", plan_slowly)
+    cron = lead(control)
+    assert fire(control, cron) == 0
+    control.clock.pass_(60)
+    assert [cron.fire(control.clock.now()) for _ in range(4)] == [2, 2, 1, 0]
+
+
+def test_overdue_schedules_are_reported(control) -> None:
+    save(control, "acme")
+    control.clock.pass_(360)
+    assert not_fired(control) == ["run-time schedules are up to 5m late, such as tasks.report:acme"]
+    assert lateness(control) == {("schedule", "shop", "tasks.report", "late"): 300}
+    fire(control, lead(control))
+    assert not not_fired(control)
+    assert not lateness(control)
+
+
+def test_missed_times_are_reported_until_the_schedule_is_deleted(control) -> None:
+    save(control, "acme")
+    fire(control, lead(control), 200)
+    events = control.store.events.list("schedule")
+    (finding,) = keyed_schedule_checks.missed(control, events)
+    assert "backfill shop/tasks.report:acme --from" in finding.remedy
+    schedules.take(control, "report:acme")
+    assert not list(keyed_schedule_checks.missed(control, events))
+
+
+def test_an_older_host_prevents_new_schedules(control) -> None:
+    stores.beat(control.store, "h1", version="0.7.0")
+    with pytest.raises(Refused, match="run-time schedules need flowctl"):
+        keyed_schedules.require_daemons(control)
+
+
+def test_a_time_zone_that_the_leader_lacks_is_reported(control, monkeypatch) -> None:
+    save(control, "acme", timezone="Europe/Kyiv")
+    save(control, "bolt")
+    with monkeypatch.context() as patch:
+        patch.setattr("flowctl.planning.schedule.ZoneInfo", Mock(side_effect=ZoneInfoNotFoundError))
+        assert fire(control, lead(control), 60) == 1
+    assert not_fired(control) == [
+        "the scheduler cannot read some schedules of tasks.report, which do not fire"
+    ]
+    assert fire(control, lead(control)) == 1
+    assert not not_fired(control)
+    control.store.flows.request("shop", "tasks", Desired.PAUSED)
+    assert fire(control, lead(control), 600) == 0
+    assert not not_fired(control)
+
+
+def test_a_restored_backup_continues_where_it_was_made(control) -> None:
+    save(control, "acme", catchup=Catchup.ALL)
+    save(control, "paused", paused=True)
+    assert fire(control, lead(control), 60) == 1
+    saved = control.store.schedules.find(ScheduleFilter())
+    file = io.BytesIO()
+    backups.write(control, file.write, backups.ignore_progress)
+    schedules.delete_keyed(control, "report:*")
+    file.seek(0)
+    backups.restore(control, file, "backup", replace=True, report=backups.ignore_progress)
+    assert control.store.schedules.find(ScheduleFilter()) == saved
+    assert fire(control, lead(control), 120) == 2
+    assert backfills.request(control, "report:acme", "150s").covered == 3
+
+
+@pytest.mark.parametrize("is_move", [False, True])
+def test_a_new_name_keeps_the_schedules_that_were_stranded_there(control, is_move) -> None:
+    save(control, "stranded")
+    save(control, "both")
+    stores.apply(control.store, shop("other", processor="slow"))
+    stores.apply(control.store, shop("other", "report", processor="slow"))
+    save(control, "both", payload='{"tenant": "newer"}')
+    if is_move:
+        stores.apply(control.store, shop("other", "report"))
+    else:
+        control.store.renaming.processor("shop", "slow", "tasks")
+    assert fire(control, lead(control), 60) == 2
+    assert tenants(control) == ["newer", "stranded"]
 
 
 def test_a_change_after_the_leader_has_read_a_schedule_wins(control, monkeypatch) -> None:
@@ -160,6 +287,21 @@ def test_the_commands_take_a_key(control) -> None:
         schedules.pause(control, address)
 
 
+@pytest.mark.parametrize("verb", ["pause", "set", "rm"])
+def test_undo_after_a_command_does_not_revert_the_change_before_it(control, verb) -> None:
+    save(control, "acme")
+    schedules.put(control, "other", Schedule(every=60))
+    later = control.for_user("test")
+    {
+        "pause": lambda: schedules.pause(later, "report:acme"),
+        "set": lambda: schedules.put(later, "report:acme", Schedule(every=5)),
+        "rm": lambda: schedules.take(later, "report:acme"),
+    }[verb]()
+    with pytest.raises(Refused, match=rf"\(schedule {verb}\), cannot be undone"):
+        undo.undo(control)
+    assert schedules.scheduled_socket(control, "other").spec.schedule == Schedule(every=60)
+
+
 def test_listings_have_pages_and_filters(control) -> None:
     for number in range(schedules.PAGE_SIZE + 1):
         save(control, f"t{number:03}")
@@ -198,7 +340,7 @@ def test_a_removed_task_strands_its_schedules_until_it_returns(control) -> None:
     stores.apply(control.store, shop("other", "report"))
     assert fire(control, cron) == 1
     stores.apply(control.store, shop("other"))
-    assert schedules.delete_all(control, "report:*") == 1
+    assert schedules.delete_keyed(control, "report:*") == 1
 
 
 def test_a_new_network_does_not_inherit_the_schedules_of_a_deleted_one(control) -> None:
@@ -220,9 +362,7 @@ def test_a_plan_counts_the_schedules_whose_arguments_break(control) -> None:
 
 
 def test_a_declared_schedule_continues_after_a_leader_without_the_table(control) -> None:
-    tick = SocketSpec(name="report", task="report", schedule=Schedule(every=60))
-    processor = replace(stores.processor("tasks", "report"), sockets=(tick,))
-    stores.apply(control.store, NetworkSpec(name="shop", processors=(processor,)))
+    declare(control, Schedule(every=60))
     control.clock.pass_(60)
     earlier = Fire(socket=QUEUE, due_at=control.clock.now(), call_id="earlier")
     control.store.scheduling.fire([(earlier, None)], term=None)

@@ -13,12 +13,13 @@ from flowctl.cli.frame.completion import complete_socket
 from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done
+from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
 from flowctl.model.networks.stored_schedules import ALL_KEYS
 from flowctl.recipe.syntax.times import seconds
-from flowctl.services.calls import backfills, schedules
+from flowctl.services.calls import backfills, keyed_schedules, schedules
 
 app = command_app(group=True)
 
@@ -94,12 +95,14 @@ def set_(
 
 
 @app.command(name="rm", epilog="flowctl schedule rm price.refresh")
-def rm(ctx: typer.Context, socket: Name) -> None:
-    """Remove a schedule; `'TASK:*'` removes all run-time schedules of a task."""
+def rm(ctx: typer.Context, socket: Name, yes: Yes = False) -> None:
+    """Remove a schedule; `'TASK:*'` removes all run-time schedules of a task, after a prompt."""
     session = session_of(ctx)
     with session.control() as control:
         if _names_all(socket):
-            count = schedules.delete_all(control, socket)
+            count = keyed_schedules.count(control, schedules.select_keyed(control, socket))
+            session.confirm(f"Permanently delete {plural(count, 'run-time schedule')}?", yes=yes)
+            count = schedules.delete_keyed(control, socket)
             _report(session.flags, socket, f"{plural(count, 'run-time schedule')} removed")
             return
         name = schedules.take(control, socket)
@@ -123,7 +126,7 @@ def _pause(ctx: typer.Context, address: str, *, paused: bool) -> None:
     with session.control() as control:
         if _names_all(address):
             count = plural(
-                schedules.pause_all(control, address, paused=paused), "run-time schedule"
+                schedules.pause_keyed(control, address, paused=paused), "run-time schedule"
             )
             _report(session.flags, address, f"{count} {'paused' if paused else 'resumed'}")
         else:

@@ -6,23 +6,28 @@ run-time schedules.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import shlex
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import datetime
 
 from msgspec.structs import replace
 
+from flowctl.base.text.formatting import plural
 from flowctl.errors import Denied, InvalidInput, NotFound
 from flowctl.model.addresses import (
     QueueName,
     address_of,
     address_of_queue,
+    network_of,
+    processor_of,
     socket_of,
     split_name,
 )
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.model.cluster.journal import Entry
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
@@ -35,6 +40,7 @@ from flowctl.model.networks.stored_schedules import (
 from flowctl.model.summaries import ScheduleRow
 from flowctl.planning.schedule import due_text
 from flowctl.portable.celery.names import BEAT_PROCESSOR
+from flowctl.services import change_log
 from flowctl.services.calls import calls, keyed_schedules, schedule_list
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
@@ -75,7 +81,8 @@ def select_keyed(control: Control, address: str) -> ScheduleFilter:
         NotFound: no schedule matches.
     """
     task, _, key = address.partition(":")
-    keyed_schedules.check_key("all" if key == ALL_KEYS else key)
+    if key != ALL_KEYS:
+        keyed_schedules.check_key(key)
     queue = _queue_of(control, task)
     only = ScheduleFilter(socket=queue, key="" if key == ALL_KEYS else key)
     if not control.store.schedules.find(only, 1, with_payload=False):
@@ -176,7 +183,32 @@ def _replace_keyed(control: Control, socket: Socket, old: StoredSchedule, new: S
         argument_checks.check(control, socket, [payload])
     new = replace(new, payload=keyed_schedules.payload_text(payload))
     keyed = keyed_schedules.NewSchedule(old.key, new, old.tags)
-    keyed_schedules.save(control, socket, keyed, keeps_pause=True)
+
+    def save() -> int:
+        keyed_schedules.save(control, socket, keyed, keeps_pause=True)
+        return 1
+
+    _record(control, "set", old.only, save)
+
+
+def _record(control: Control, verb: str, only: ScheduleFilter, change: Callable[[], int]) -> int:
+    """Change run-time schedules with an entry in the history, and return their number.
+
+    The change cannot be undone. Without its entry, `undo` would revert the change before it.
+    """
+    queue = QueueName(only.socket)
+    socket = socket_of(queue)
+    name = f"{socket}:{only.key or ALL_KEYS}"
+    command = f"flowctl schedule {verb} {shlex.quote(name)}"
+
+    def work() -> tuple[int, Entry]:
+        count = change()
+        entry = change_log.entry_of(control, f"schedule {verb}", command, network_of(queue))
+        objects = f"socket/{socket}", f"processor/{processor_of(socket)}"
+        result = f"{name}: {plural(count, 'run-time schedule')}"
+        return count, replace(entry, objects=objects, result=result)
+
+    return control.store.journal.keep(work)
 
 
 def _arguments(schedule: Schedule) -> Payload:
@@ -227,22 +259,25 @@ def pause(control: Control, address: str, *, paused: bool = True) -> ScheduleRow
         InvalidInput: it has no schedule.
     """
     if has_key(address):
-        keyed = find_keyed(control, address)
-        keyed_schedules.pause(control, keyed.only, paused=paused)
+        find_keyed(control, address)  # refuses `TASK:*`
+        pause_keyed(control, address, paused=paused)
     else:
         socket, declared = find(control, address)
         _write(control, socket, replace(declared.schedule, paused=paused))
     return _present_row(control, address)
 
 
-def pause_all(control: Control, address: str, *, paused: bool) -> int:
-    """Pause or resume the run-time schedules `TASK:*`, and return their number."""
-    return keyed_schedules.pause(control, select_keyed(control, address), paused=paused)
+def pause_keyed(control: Control, address: str, *, paused: bool) -> int:
+    """Pause or resume the run-time schedules `TASK:KEY` or `TASK:*`, and return their number."""
+    only = select_keyed(control, address)
+    verb = "pause" if paused else "resume"
+    return _record(control, verb, only, lambda: keyed_schedules.pause(control, only, paused=paused))
 
 
-def delete_all(control: Control, address: str) -> int:
-    """Delete the run-time schedules `TASK:*`, and return their number."""
-    return keyed_schedules.delete(control, select_keyed(control, address))
+def delete_keyed(control: Control, address: str) -> int:
+    """Delete the run-time schedules `TASK:KEY` or `TASK:*`, and return their number."""
+    only = select_keyed(control, address)
+    return _record(control, "rm", only, lambda: keyed_schedules.delete(control, only))
 
 
 def fire(control: Control, address: str) -> CallId:
@@ -324,7 +359,7 @@ def take(control: Control, address: str) -> str:
     """
     if has_key(address):
         keyed = find_keyed(control, address)
-        keyed_schedules.delete(control, keyed.only)
+        delete_keyed(control, address)
         return keyed.name
     socket = scheduled_socket(control, address)
     _write(control, socket, None)
