@@ -343,6 +343,7 @@ ELSEWHERE = {
     "errors explain": "--recipe --test",
     "errors retry": "--yes",
     "queue retry": "--yes",
+    "schedule rm": "--yes",
     "db migrate": "--yes",
     "undo": "--force",
     "redo": "--force",
