@@ -321,7 +321,7 @@ def test_certificates_are_renewed_and_a_server_started(
 
     for host in MEMBERS:
         let_certificates_age(site, host)
-    assert "expires in 9d" in admin.attempt("doctor").stdout
+    assert "renew it" in admin.attempt("doctor").stdout
     before = serial_numbers()
     site.sh("h3", "systemctl stop etcd")
     with load.running(), timed("renewal of the certificates"):
@@ -329,7 +329,7 @@ def test_certificates_are_renewed_and_a_server_started(
     assert plan.count("renew the certificate of the servers") == len(MEMBERS)
     assert "start etcd" in plan
     assert serial_numbers().isdisjoint({"", *before})
-    assert "expires in 9d" not in admin.run("doctor").stdout
+    assert "renew it" not in admin.run("doctor").stdout
     admin.run("host", "upgrade", "-y")
 
 
