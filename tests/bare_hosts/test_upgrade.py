@@ -33,8 +33,9 @@ _SERVER_PIDS = "systemctl show --value -p MainPID etcd patroni rabbitmq-server"
 
 
 @pytest.fixture
-def site() -> Iterator[Site]:
-    with closing(Site()) as made:
+def site(request: pytest.FixtureRequest) -> Iterator[Site]:
+    is_next_release = getattr(request, "param", "") == "next-debian"
+    with closing(Site(is_next_release=is_next_release)) as made:
         yield made
 
 
@@ -98,6 +99,7 @@ def test_one_command_upgrades_a_cluster_under_load(site: Site, admin: Administra
     assert len(admin.listing("schedulers")) == len(HOSTS)
 
 
+@pytest.mark.parametrize("site", ["this-debian", "next-debian"], indirect=True)
 def test_one_command_upgrades_members_and_their_settings(site: Site, admin: Administrator) -> None:
     site.start(*MEMBERS)
     old = previous_flowctl(site.shared / "previous")
@@ -119,5 +121,7 @@ def upgrade_members(admin: Administrator, load: Load) -> None:
     for host in MEMBERS:
         site.sh(host, "systemctl is-active flowctl-standby.timer")
     assert [site.sh(host, _SERVER_PIDS) for host in MEMBERS] == pids
+    flags = site.sh("h1", "rabbitmqctl --silent list_feature_flags").splitlines()
+    assert (["khepri_db", "enabled"] in map(str.split, flags)) == site.is_next_release
     await_health(admin, MEMBERS)
     assert "plan:" not in admin.run("host", "install", "@all", "--servers", *MEMBERS).stderr
