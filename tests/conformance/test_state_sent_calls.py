@@ -111,7 +111,7 @@ def test_a_freed_key_gives_its_new_id_to_the_run(store: Store) -> None:
     store.traffic.cancels.cancel_run(first.separate_calls[0].run_id)
     store.traffic.recorder.commit([second := relay("b", "k")])
     (call,) = second.separate_calls
-    (sent,) = second.sent_messages
+    (sent,) = (sent for sent in second.sent_messages if not sent.message.parent)
     assert call.id != first.separate_calls[0].id
     assert {call.run_id, sent.message.id, sent.message.run_id} == {call.id}
 

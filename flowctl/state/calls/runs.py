@@ -148,7 +148,7 @@ class _Unsuccessful(NamedTuple):
     def ends_with_composition(self) -> bool:
         """Whether a further call lacks its result too, unless `omit_cancelled` prevents that."""
         if pointer := read_pointer(self.canvas):
-            return not pointer.keep
+            return not (pointer.keep or pointer.cleans_up or pointer.is_handler)
         is_pattern = not (has_socket(self.socket) or self.error)
         return is_pattern and str(self.id) != self.run_id
 
