@@ -48,7 +48,7 @@ def record_beats(
 
 
 def with_overdue(
-    agents: Sequence[Agent], now: datetime, *, has_scheduler: bool, late: float = _LATE
+    agents: Sequence[Agent], now: datetime, *, has_scheduler: bool, late: float | None = None
 ) -> list[Agent]:
     """Return agents, with those whose heartbeat is overdue as suspect.
 
@@ -56,6 +56,7 @@ def with_overdue(
     While there is a leader, an agent is compared with the others: if all are silent, the database
     was probably down, and the leader decides.
     """
+    late = _LATE if late is None else late
     if has_scheduler:
         now = min(now, max((agent.heartbeat_at for agent in agents), default=now))
     return [

@@ -44,7 +44,6 @@ def store_approvals(control: Control, holds: Sequence[tuple[ActiveCall, HeldCall
     )
     shown = traffic.calls.inputs(list(arrived.decided)) if arrived.decided else {}
     partners = _results_of_matches(control, (found for found, *_ in arrived.decided.values()))
-    now = control.clock.now()
     decided = []
     for call, held in holds:
         if decision_record := arrived.decided.get(call.message.id):
@@ -54,6 +53,7 @@ def store_approvals(control: Control, holds: Sequence[tuple[ActiveCall, HeldCall
             recorded = shown.get(call.message.id)
             if recorded and not _is_recorded_as(call.input, recorded):
                 call.input = recorded
+            now = control.clock.now()
             if held.reason is HoldReason.APPROVAL:
                 outcome = outcome_of(call, decision, now)
             else:
