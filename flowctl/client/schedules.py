@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 from flowctl.client.values import arguments, value_of
 from flowctl.errors import InvalidArguments, InvalidInput
-from flowctl.model.addresses import socket_of
+from flowctl.model.addresses import short_name_of, socket_of
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.schedule import Catchup, Overlap, Schedule
@@ -87,7 +87,7 @@ class ScheduleClient:
         if not schedule.paused:
             due = next_due(schedule, stored.handled_until, since=max(stored.handled_until, now))
         return ScheduleSummary(
-            task=socket.partition(".")[2],
+            task=short_name_of(socket),
             key=stored.key,
             arguments=_arguments_in(schedule.payload, self._app.tasks.get(socket)),
             tags=stored.tags,

@@ -38,7 +38,7 @@ class DecidedCalls:
             return 0
         approvals = self._control.store.traffic.approvals
         if self._events:
-            approvals.settle_events(self._events)
+            approvals.end_reservations(self._events)
         if late := approvals.late(sockets):
             approvals.expire(late)
         if (decided := approvals.unreleased()) and (messages := approvals.release(decided)):

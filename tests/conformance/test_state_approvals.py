@@ -222,7 +222,7 @@ def test_only_workers_match_events_and_they_approve_nothing(shared_postgres) -> 
             assert approvals.decisions(["wait"])["wait"].comment == "event"
             assert approvals.unreleased() == ["wait"]
             team.owner.traffic.waits.take_out(["wait"], None)  # as a purge does
-            approvals.settle_events(["shop.events.paid"])
+            approvals.end_reservations(["shop.events.paid"])
             assert approvals.decisions(["wait", "event"]) == {}
     finally:
         team.close()

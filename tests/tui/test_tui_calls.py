@@ -328,9 +328,9 @@ def test_an_edit_hides_the_unset_fields_and_sets_the_changed_one(ran: Home) -> N
 
 @pytest.mark.slow
 def test_a_text_in_the_input_selects_calls(ran: Home) -> None:
-    wanted = stores.finished_commit("d" * 32, socket="mail.do")
-    wanted.given = StoredInput('{"to": "Ann Lee"}', "application/json")
-    ran.control.store.traffic.recorder.commit([wanted])
+    matching = stores.finished_commit("d" * 32, socket="mail.do")
+    matching.given = StoredInput('{"to": "Ann Lee"}', "application/json")
+    ran.control.store.traffic.recorder.commit([matching])
 
     async def play(screen: Screen) -> None:
         await screen.press("9", "\\")

@@ -142,18 +142,12 @@ def call(
     if each:
         if arg:
             raise InvalidInput("--each cannot be combined with --arg")
+        form = form_of(text, raw)
         if is_async:
             warn_ignored(session.flags, {"--timeout": timeout_seconds}, "with --each --async")
-            _send_each(session, socket, data, options, form_of(text, raw))
+            _send_each(session, socket, data, options, form)
         else:
-            _call_each(
-                session,
-                socket,
-                data,
-                options,
-                form=form_of(text, raw),
-                timeout_seconds=timeout_seconds,
-            )
+            _call_each(session, socket, data, options, form=form, timeout_seconds=timeout_seconds)
         return
     payloads = read_payloads(data, form=form_of(text, raw), arguments=arg or [])
     if canvas := canvases.parse_canvas(socket):

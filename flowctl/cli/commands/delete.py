@@ -57,6 +57,17 @@ Force = Annotated[
         "With --tag, also delete the other calls of shared runs.",
     ),
 ]
+Before = Annotated[
+    str, typer.Option("--before", help="calls: only those older than this, such as 7d.")
+]
+OfProcessor = Annotated[
+    str,
+    typer.Option(
+        "--processor",
+        help="calls: only those of this processor.",
+        autocompletion=complete_processor,
+    ),
+]
 
 
 @app.command(
@@ -69,18 +80,9 @@ def delete(
     yes: Yes = False,
     purge: Purge = False,
     force: Force = False,
-    before: Annotated[
-        str, typer.Option("--before", help="calls: only those older than this, such as 7d.")
-    ] = "",
+    before: Before = "",
     since: Since = "",
-    processor: Annotated[
-        str,
-        typer.Option(
-            "--processor",
-            help="calls: only those of this processor.",
-            autocompletion=complete_processor,
-        ),
-    ] = "",
+    processor: OfProcessor = "",
     tag: Tagged = None,
 ) -> None:
     """Delete apps, environments, recorded calls, agents or schedulers, or parts of a recipe.

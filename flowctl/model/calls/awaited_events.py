@@ -12,7 +12,7 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from flowctl.model.addresses import QueueName
+from flowctl.model.addresses import QueueName, socket_queue, split_queue, split_socket
 
 WAIT_PREFIX = "wait_for_"
 """Steps wait for the events of the socket `paid` at the socket `wait_for_paid`."""
@@ -39,6 +39,8 @@ def socket_pair(socket: QueueName) -> tuple[QueueName, QueueName]:
     >>> socket_pair("shop.events.wait_for_paid")
     ('shop.events.paid', 'shop.events.wait_for_paid')
     """
-    processor, _, name = socket.rpartition(".")
+    network, full_name = split_queue(socket)
+    processor, name = split_socket(full_name)
     name = name.removeprefix(WAIT_PREFIX)
-    return QueueName(f"{processor}.{name}"), QueueName(f"{processor}.{WAIT_PREFIX}{name}")
+    waits = socket_queue(network, processor, WAIT_PREFIX + name)
+    return socket_queue(network, processor, name), waits

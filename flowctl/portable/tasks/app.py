@@ -608,7 +608,7 @@ class App:
         *,
         timeout: str | float | timedelta | None = None,
         link: str = "",
-        ask: Task[..., Any] | None = None,
+        notify: Task[..., Any] | None = None,
         with_approver: Literal[False] = False,
     ) -> Approval[T, T]: ...
     @overload
@@ -620,7 +620,7 @@ class App:
         *,
         timeout: str | float | timedelta | None = None,
         link: str = "",
-        ask: Task[..., Any] | None = None,
+        notify: Task[..., Any] | None = None,
         with_approver: Literal[True],
     ) -> Approval[T, Approved[T]]: ...
     def approval(
@@ -631,14 +631,14 @@ class App:
         *,
         timeout: str | float | timedelta | None = None,
         link: str = "",
-        ask: Task[..., Any] | None = None,
+        notify: Task[..., Any] | None = None,
         with_approver: bool = False,
     ) -> Approval[Any, Any]:
         """Declare a step at which a person approves or rejects a value of this type.
 
         Its result is the value, or `with_approver` an `Approved` with the name of the person.
         Without a decision within `timeout`, its call fails. `link` is the address of the HTTP API,
-        for links that decide. The task `ask` receives `{id, value, link, expires_at}` for each
+        for links that decide. The task `notify` receives `{id, value, link, expires_at}` for each
         value that begins to wait.
         """
         keys = {"timeout": timeout, "link": link, "with_approver": with_approver}
@@ -648,8 +648,8 @@ class App:
         sockets[name] = {key: value for key, value in keys.items() if value}
         approval: Approval[Any, Any] = Approval(self, name, annotation, with_approver=with_approver)
         self.approvals[approval.socket] = approval
-        if ask is not None:
-            self._add_plug(approval.socket, ask, {"on": "request"})
+        if notify is not None:
+            self._add_plug(approval.socket, notify, {"on": "request"})
         return approval
 
     def event(

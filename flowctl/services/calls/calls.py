@@ -408,7 +408,7 @@ def _waiting_sentence(control: Control, call_id: CallId) -> str:
     with suppress(StateDenied):  # callers read no held calls
         if traffic.approvals.decisions([call_id]):
             return "the call has a decision, and waits for the scheduler or a worker"
-        for held in traffic.held.counts(HeldQuery(ids=[call_id])):
+        for held in stored_calls.count_held(control, HeldQuery(ids=[call_id])):
             return f"the call waits for {REASONS[held.reason]}"
     return "the value waits in a join: values of other arguments are missing"
 

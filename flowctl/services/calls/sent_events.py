@@ -20,6 +20,7 @@ from flowctl.portable.formats.fingerprints import fingerprint
 from flowctl.portable.formats.references import MARK
 from flowctl.recipe.load import event_checks
 from flowctl.services.control import Control
+from flowctl.services.queues import stored_calls
 from flowctl.services.records import keys, send_warnings
 
 _BY_VALUE = "event:"
@@ -56,7 +57,9 @@ def _warn_of_awaited_repeats(
     _, waits = socket_pair(socket.queue)
     for call in traffic.calls.ended_calls(list(events)):
         name = field_paths.text_at(socket.spec.named_by, Value(events[call.id].body))
-        if traffic.held.counts(HeldQuery(socket=waits, reason=HoldReason.EVENT, partition=name)):
+        if stored_calls.count_held(
+            control, HeldQuery(socket=waits, reason=HoldReason.EVENT, partition=name)
+        ):
             send_warnings.warn(
                 f"the event equals the earlier event {call.id} of {socket.name}, so the step that "
                 "waits now does not receive it; if equal values are separate events, give each "

@@ -33,7 +33,7 @@ from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.local import started_runs
 from flowctl.services.networks import recipe_reading, recipes, sockets
-from flowctl.services.queues import backlog, queues
+from flowctl.services.queues import backlog, queues, stored_calls
 from flowctl.services.sources.planned_code import Origin
 
 NULL = Payload(body=b"null")
@@ -304,7 +304,7 @@ def read_results(
                 results.setdefault(call.socket, []).append(result)
         failed = CallFilter(run_id=id_, status=(CallStatus.FAILED,), limit=_LISTED, ascending=True)
         failures += records.page(failed)[0]
-        for held in control.store.traffic.held.counts(HeldQuery(run_id=id_)):
+        for held in stored_calls.count_held(control, HeldQuery(run_id=id_)):
             if held.reason in UNTIL_DECIDED:
                 counts = undecided if held.reason is HoldReason.APPROVAL else unmatched
                 counts[socket_of(held.socket)] += held.count

@@ -71,7 +71,7 @@ def _of_event(
 
 
 def _count_held(control: Control, socket: QueueName) -> int:
-    return sum(row.count for row in control.store.traffic.held.counts(HeldQuery(socket=socket)))
+    return sum(row.count for row in stored_calls.count_held(control, HeldQuery(socket=socket)))
 
 
 def _of_kept(control: Control, socket: QueueName, after: SocketSpec, count: int) -> Iterator[str]:

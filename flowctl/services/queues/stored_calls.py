@@ -13,7 +13,7 @@ from datetime import datetime
 
 from flowctl.errors import StateDenied
 from flowctl.model.addresses import QueueName, is_trash
-from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
+from flowctl.model.calls.held_calls import HeldCall, HeldCount, HeldQuery, HoldReason
 from flowctl.model.calls.messages import Outgoing, Timer
 from flowctl.services.control import Control
 
@@ -67,10 +67,15 @@ def held_calls(
     return read(query, limit=limit, offset=offset, with_payload=False)
 
 
+def count_held(control: Control, query: HeldQuery) -> list[HeldCount]:
+    """Return how many calls are held at each socket, and why."""
+    return control.store.traffic.held.counts(query)
+
+
 def count_approvals(control: Control, *, network: str) -> dict[QueueName, int]:
     """Return how many calls of a network, or of all, wait for a decision where."""
     query = HeldQuery(network=network, reason=HoldReason.APPROVAL)
-    return {row.socket: row.count for row in control.store.traffic.held.counts(query)}
+    return {row.socket: row.count for row in count_held(control, query)}
 
 
 def held_queue(control: Control, call_id: str) -> QueueName:

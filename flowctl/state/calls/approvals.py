@@ -169,18 +169,18 @@ class Approvals(Repository):
         rows = look_up(self.database, _LATE, [(socket, now) for socket in sockets])
         return [CallId(id_) for (id_,) in rows]
 
-    def settle_events(self, sockets: Collection[QueueName]) -> None:
+    def end_reservations(self, sockets: Collection[QueueName]) -> None:
         """End or free some of the events whose waits have ended; see `event_matching.py`."""
-        if self._has_unsettled():
-            self._settle(sockets)
+        if self._has_ended_wait():
+            self._end_reservations(sockets)
 
     @reading
-    def _has_unsettled(self) -> bool:
-        return event_matching.has_unsettled(self.database)
+    def _has_ended_wait(self) -> bool:
+        return event_matching.has_ended_wait(self.database)
 
     @writing
-    def _settle(self, sockets: Collection[QueueName]) -> None:
-        event_matching.settle(self.database, sockets)
+    def _end_reservations(self, sockets: Collection[QueueName]) -> None:
+        event_matching.end_reservations(self.database, sockets)
 
     @reading
     def unreleased(self) -> list[CallId]:

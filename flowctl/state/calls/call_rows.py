@@ -19,7 +19,7 @@ from flowctl.model.addresses import processor_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Failure
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.state.db.bulk_sql import Row, insert_new, upsert
+from flowctl.state.db.bulk_sql import Row, chunks, insert_new, upsert
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import (
     EnumColumn,
@@ -30,6 +30,7 @@ from flowctl.state.db.fields import (
     encode,
     micros,
 )
+from flowctl.state.db.rows import select
 from flowctl.state.db.traffic_tables import CALL_IS_UNRUN, EXPECTED_MARK, STEP_MARK, CallRow
 
 COLUMNS = (*Call.__struct_fields__, "processor", "at", "error")
@@ -130,3 +131,9 @@ def error_of(failure: Failure) -> str:
     if failure.is_expected:
         return f"{EXPECTED_MARK} {text}"
     return f"{STEP_MARK} {text}" if failure.is_of_step else text
+
+
+def lock_records(database: Database, ids: Sequence[str]) -> None:
+    """Keep others from changing the records of these calls until the transaction ends."""
+    for chunk in chunks(sorted(ids)):
+        select(database, [CallRow.id], CallRow.id.in_(chunk), order=[CallRow.id], locked=True)

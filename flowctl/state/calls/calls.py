@@ -20,7 +20,6 @@ from peewee import JOIN, SQL, Case, fn
 
 from flowctl.errors import InvalidInput, NotFound, StateDenied
 from flowctl.model.addresses import has_socket
-from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.call_queries import SORTED_AT_ONCE, CallFilter
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.inputs import restore
@@ -31,7 +30,7 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
 from flowctl.portable.formats.references import MARK
-from flowctl.state.calls import previous_release
+from flowctl.state.calls import previous_release, replayed_calls
 from flowctl.state.calls.call_conditions import HAS_OWN_FAILURE, conditions_of
 from flowctl.state.calls.call_deletion import CallDeletion
 from flowctl.state.calls.long_runs import LongRun, find_long
@@ -285,25 +284,8 @@ class Calls(Repository):
 
     @reading
     def replay_runs(self, ids: Sequence[str]) -> dict[str, list[str]]:
-        """Return the new runs that replay each of these calls, if it has any.
-
-        A queued replay has only an event, and an old one may have only its record.
-        """
-        pairs = [
-            (call.replays, str(call.id))
-            for call in self.replays(ids)
-            if str(call.id) == call.run_id
-        ]
-        is_replay = (EventRow.action == "replayed") & EventRow.note.startswith(AS_NEW_CALL)
-        fields = [EventRow.object, EventRow.note]
-        for chunk in chunks(ids):
-            of_calls = among(self.database, EventRow.object, chunk)
-            notes = select(self.database, fields, of_calls, is_replay)
-            pairs += [(old, note.removeprefix(AS_NEW_CALL)) for old, note in notes]
-        runs: dict[str, list[str]] = {}
-        for old, new in dict.fromkeys(pairs):
-            runs.setdefault(old, []).append(new)
-        return runs
+        """Return the new runs that replay each of these calls, if it has any."""
+        return replayed_calls.replay_runs(self.database, ids)
 
     @reading
     def replay_notes(self, ids: Sequence[str]) -> list[tuple[str, str]]:

@@ -5,9 +5,9 @@ A match writes two decisions, and the `comment` of each has the ID of the other 
 - The wait is `RECEIVED`. It is released like a decided approval, and finishes with the event.
 - The event is `DELIVERED`, but stays held (`RESERVED`) until the wait has ended.
 
-If the wait has finished, `settle` lets the event end, too. If the wait was cancelled or purged
-instead, both decisions are deleted, and the event is free for the next wait. So an event ends as
-delivered only if exactly one wait has it as its result.
+If the wait has finished, `end_reservations` lets the event end, too. If the wait was cancelled or
+purged instead, both decisions are deleted, and the event is free for the next wait. So an event
+ends as delivered only if exactly one wait has it as its result.
 
 All of this, and each timeout, happens under the lock of the held calls.
 """
@@ -26,6 +26,7 @@ from flowctl.model.calls.awaited_events import socket_pair
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.held_calls import IS_OPEN, is_waiting, lock_held
+from flowctl.state.calls.reused_keys import find_delivered
 from flowctl.state.db.bulk_sql import chunks, delete_keys, insert_new, look_up
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
@@ -44,7 +45,7 @@ _STATUS_OF_WAIT = "(SELECT status FROM call WHERE id = decision.comment)"
 _ENDED = f"""SELECT call_id, comment, {_STATUS_OF_WAIT} FROM decision
 WHERE {_IS_RESERVED} AND COALESCE({_STATUS_OF_WAIT}, '') <> 'waiting' LIMIT {{0}}"""
 _HELD = "SELECT call_id, socket, partition FROM held_call WHERE call_id = {0} AND reason <> 'ended'"
-_MOST_SETTLED = 500
+_MOST_ENDED = 500
 
 
 def match(database: Database, arrivals: Collection[tuple[QueueName, str]]) -> None:
@@ -64,12 +65,6 @@ def match(database: Database, arrivals: Collection[tuple[QueueName, str]]) -> No
             rows.append((wait, Verdict.RECEIVED.value, "", event, now, "", 0))
             rows.append((event, Verdict.DELIVERED.value, "", wait, now, "", RESERVED))
     insert_new(database, "decision", _COLUMNS, rows)
-
-
-def find_delivered(database: Database, ids: Iterable[str]) -> set[str]:
-    """Return those of these calls that are events, and that a wait has received."""
-    query = "SELECT call_id FROM decision WHERE call_id = {0} AND verdict = 'delivered'"
-    return {id_ for (id_,) in look_up(database, query, [(id_,) for id_ in ids])}
 
 
 def withdraw_event(database: Database, call_id: str) -> None:
@@ -94,17 +89,17 @@ def free_events_of(database: Database, waits: Iterable[str]) -> None:
         delete(database, DecisionRow, DecisionRow.comment.in_(chunk), SQL(_IS_RESERVED))
 
 
-def has_unsettled(database: Database) -> bool:
+def has_ended_wait(database: Database) -> bool:
     """Return whether an event is reserved for a wait that has ended."""
     return bool(look_up(database, _ENDED, [(1,)]))
 
 
-def settle(database: Database, sockets: Collection[QueueName]) -> None:
+def end_reservations(database: Database, sockets: Collection[QueueName]) -> None:
     """End or free some events whose waits have ended; `sockets` are those of all events."""
     lock_held(database, sockets)
     delivered = []
     freed = {}
-    for event, wait, status in look_up(database, _ENDED, [(_MOST_SETTLED,)]):
+    for event, wait, status in look_up(database, _ENDED, [(_MOST_ENDED,)]):
         # Without its record, the wait may have finished, and a second delivery could repeat work.
         if status in (CallStatus.FINISHED, None):
             delivered.append(event)

@@ -23,11 +23,11 @@ from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import CallId, RunId, alone
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls.call_conditions import NEEDS_NO_ATTENTION
-from flowctl.state.calls.calls import Calls
+from flowctl.state.calls.call_rows import lock_records
 from flowctl.state.calls.canvas_closing import Closing
 from flowctl.state.calls.canvas_rows import CANCELLED, CanvasRows
 from flowctl.state.calls.dropped import drop, find_cancelled_scopes
-from flowctl.state.calls.retried_calls import lock_records
+from flowctl.state.calls.replayed_calls import replay_runs
 from flowctl.state.calls.reused_keys import ReusedKeys
 from flowctl.state.calls.runs import Runs
 from flowctl.state.db.bulk_sql import chunks
@@ -122,7 +122,7 @@ class RestartedKeys(Repository):
         """Return the first calls of the runs that repeat this work, or one of its failures."""
         failures = self._failures(work.run_id) if work.is_whole_run else []
         ids = sorted({*work.calls, *(failure.id for failure in failures)})
-        by_call = Calls(self.database).replay_runs(ids)
+        by_call = replay_runs(self.database, ids)
         return sorted({CallId(run_id) for run_ids in by_call.values() for run_id in run_ids})
 
     def _without_result(self, statuses: Mapping[CallId, CallStatus]) -> list[CallId]:

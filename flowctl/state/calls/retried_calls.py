@@ -23,6 +23,7 @@ from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas_transaction import StepEnd
 from flowctl.state.calls import previous_release
+from flowctl.state.calls.call_rows import lock_records
 from flowctl.state.calls.call_starts import clear_starts
 from flowctl.state.calls.canvas import Canvases
 from flowctl.state.calls.canvas_failures import CanvasFailures
@@ -31,7 +32,7 @@ from flowctl.state.calls.dropped import find_cancelled, find_cancelled_scopes
 from flowctl.state.calls.kept_places import free_unless_needed, keeping_canvases
 from flowctl.state.calls.run_rows import count_finished
 from flowctl.state.db.bulk_sql import chunks, look_up
-from flowctl.state.db.database import Database, Repository, reading, writing
+from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import select, write_events
 from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow, EventRow
@@ -270,9 +271,3 @@ class RetriedCalls(Repository):
         ended = {id_ for (id_,) in rows}
         self._canvas_failures().reopen([id_ for id_ in ids if id_ not in ended])
         return count
-
-
-def lock_records(database: Database, ids: Sequence[str]) -> None:
-    """Keep others from changing the records of these calls until the transaction ends."""
-    for chunk in chunks(sorted(ids)):
-        select(database, [CallRow.id], CallRow.id.in_(chunk), order=[CallRow.id], locked=True)

@@ -90,8 +90,6 @@ class ReusedKeys(Repository):
             *find_cancelled(database, (Cancellable(id_, recipient) for id_ in ended)),
         }
         if cancelled:
-            from flowctl.state.calls.event_matching import find_delivered  # few senders need it
-
             # The run of an event may be cancelled after a wait has received the event.
             cancelled -= find_delivered(database, cancelled)
         return cancelled | self.deleted_with_dropped_steps(recipient.network, ids)
@@ -235,3 +233,9 @@ def _may_have_key(call: Call) -> bool:
     if call.plug or call.replays or not is_id(call.id):
         return False
     return is_keyed_id(call.id, call.parent) if call.parent else UUID(call.id).version == 5
+
+
+def find_delivered(database: Database, ids: Iterable[str]) -> set[str]:
+    """Return those of these calls that are events, and that a wait has received."""
+    query = "SELECT call_id FROM decision WHERE call_id = {0} AND verdict = 'delivered'"
+    return {id_ for (id_,) in look_up(database, query, [(id_,) for id_ in ids])}

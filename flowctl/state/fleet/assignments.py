@@ -58,9 +58,8 @@ def _of_network(
     processors = flow_queries.processors(
         database, ProcessorRow.network == network, ProcessorRow.name.in_(names)
     )
-    sockets = flow_queries.sockets(
-        database, SocketRow.network == network, SocketRow.processor.in_(names)
-    )
+    is_served = SocketRow.network == network, SocketRow.processor.in_(names)
+    sockets = flow_queries.sockets(database, *is_served)
     served = [socket.name for socket in sockets]
     is_connected = PlugRow.source.in_(served) | PlugRow.target.in_(served)
     plugs = flow_queries.plugs(database, PlugRow.network == network, is_connected)
@@ -78,8 +77,8 @@ def _of_network(
     queues = dict(select(database, [SocketRow.name, SocketRow.queue], SocketRow.network == network))
     tagging = _tagging_queues(database, network)
     other_names = _other_names(database, network)
-    assigned = []
     divided = priorities(database)
+    assigned = []
     for deployment in deployments:
         hosted = {socket.name for socket in sockets if socket.processor == deployment.processor}
         outbound = tuple(plug for plug in (*plugs, *others) if plug.spec.source in hosted)
