@@ -336,7 +336,7 @@ class SqliteDriver(Driver):
             problem = verdict.splitlines()[-1]
             raise FlowError(
                 f"{self.path} is damaged: {problem}",
-                remedy="flowctl recover, into a new FLOWCTL_HOME",
+                remedy="with a new FLOWCTL_HOME, restore a backup: flowctl recover FILE",
             )
         return f"SQLite {sqlite3.sqlite_version} at {self.path}: {verdict}"
 

@@ -38,6 +38,7 @@ from flowctl.state.calls.held_calls import (
     release_held,
 )
 from flowctl.state.calls.outbox import put
+from flowctl.state.calls.reused_keys import find_delivered
 from flowctl.state.db.bulk_sql import chunks, delete_keys, insert_new, look_up, upsert
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import micros
@@ -246,7 +247,7 @@ def _decisions(database: Database, ids: Collection[str]) -> dict[CallId, Decisio
 def _forget_earlier_decisions(database: Database, calls: Sequence[HeldCall]) -> None:
     """Delete the decisions of calls that begin to wait again; a delivered event stays so."""
     events = [call.message.id for call in calls if call.reason is HoldReason.KEPT]
-    delivered = event_matching.find_delivered(database, events)
+    delivered = find_delivered(database, events)
     for chunk in chunks(sorted(delivered)):
         is_released = DecisionRow.call_id.in_(chunk), DecisionRow.is_released == 1
         update(database, DecisionRow, is_released, is_released=0)
