@@ -224,7 +224,11 @@ def test_only_a_network_of_an_earlier_release_is_renamed_to_production(shell: Sh
     shell("rename network shop--staging shop_eu", exit_codes.CONFLICT)
     with closing(sqlite3.connect(load().state.removeprefix("sqlite:///"))) as database, database:
         database.execute("UPDATE network SET created_at = 1")
-        database.execute("DELETE FROM schema_version WHERE version = 53")
+        database.execute("DELETE FROM schema_version WHERE version >= 53")
+        database.execute("DROP TABLE schedule")
+        for index in ("held_call_name", "decision_reserved", "fire_schedule", "fire_declared"):
+            database.execute(f"DROP INDEX {index}")
+        database.execute("ALTER TABLE fire DROP COLUMN schedule_id")
         database.execute("ALTER TABLE journal DROP COLUMN checkout")
     advice = re.findall("`flowctl ([^`]*)`", shell("db migrate", exit_codes.CONFLICT))
     shell(advice[1])

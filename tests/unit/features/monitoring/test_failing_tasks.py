@@ -227,6 +227,7 @@ def looks(tmp_path_factory: pytest.TempPathFactory) -> dict[int, Look]:
         control = flow._control
         running = Health(status=ProcessorStatus.RUNNING, deployed=1, running=1)
         control.store.flows.record_health({("shop", "tasks"): running})
+        flow.advance(0)  # the local scheduler copies the schedules, which a leader would forbid
         term = control.store.scheduling.acquire("test", 1e6).term
         snapshots = SnapshotReader(control, FlowCache(control), good_for=0)
         jobs = (
