@@ -40,6 +40,8 @@ VALUES = {
     "deleted_network.name": "{0}",
     "dropped.id": "{0}:call/x",
     "sample.kind": "queue",
+    "schedule.catchup": "once",
+    "schedule.overlap": "allow",
     "processor.spec": '{{"description": "{0}"}}',
     "plug.spec": '{{"source": "{0}"}}',
     "object_lock.locked_by": "shop_ana",
