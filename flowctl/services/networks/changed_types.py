@@ -67,12 +67,15 @@ def warnings(
 
 def _of_schedules(control: Control, target: NetworkSpec, changed: Parameters) -> Iterator[str]:
     scheduled = changed.keys() & control.store.schedules.sockets(target.name)
-    for socket in control.store.flows.sockets(target.name) if scheduled else ():
-        if socket.queue in scheduled and (
-            warning := affected_schedules.misfit_warning(
-                control, socket.queue, changed[socket.queue], hides_input=socket.spec.hide_input
-            )
-        ):
+    if not scheduled:
+        return
+    for socket in control.store.flows.sockets(target.name):
+        if socket.queue not in scheduled:
+            continue
+        warning = affected_schedules.misfit_warning(
+            control, socket.queue, changed[socket.queue], hides_input=socket.spec.hide_input
+        )
+        if warning:
             yield warning
 
 
