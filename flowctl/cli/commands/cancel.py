@@ -140,18 +140,25 @@ def _request(control: Control, name: str, *, whole: bool) -> CallId | Cancelled 
         return error
 
 
+def _warn_if_unknown(session: Session, control: Control, kind: str, id_: str) -> None:
+    """Warn of an ID that may be mistyped; the cancellation still applies if its message arrives."""
+    if run_cancellations.is_unknown(control, id_):
+        warning = f"warning: {kind} {id_} is neither queued nor on record"
+        print_message(session.flags, f"{warning}; check the ID: flowctl ls {kind}s")
+
+
 def _report(
     session: Session, control: Control, requested: CallId | Cancelled, silent: tuple[str, ...]
 ) -> None:
     if isinstance(requested, Cancelled):
         if not (requested.may_have_run or requested.unconfirmed or requested.canvases):
-            run_cancellations.refuse_unknown(control, "run", requested.run_id)
+            _warn_if_unknown(session, control, "run", requested.run_id)
         message = describe_cancellation(requested)
         show_done(session.flags, "run", requested.run_id, message, builtin(requested))
         return
     ended = cancellations.outcome(control, requested, silent)
     if not (ended.call or ended.may_have_run or ended.unconfirmed):
-        run_cancellations.refuse_unknown(control, "call", ended.id)
+        _warn_if_unknown(session, control, "call", ended.id)
     record = builtin(ended.call) if ended.call else {}
     document = {
         **record,

@@ -68,15 +68,13 @@ def request_open_run(control: Control, name: str) -> Cancelled:
     return replace(requested, only_in=cancellations.check_reach(control, "run", requested.run_id))
 
 
-def refuse_unknown(control: Control, kind: str, id_: str) -> None:
-    """Raise `NotFound` if a complete search finds no record and no message with a cancelled ID."""
+def is_unknown(control: Control, id_: str) -> bool:
+    """Return whether a complete search finds no record and no message with a cancelled ID."""
     if control.store.tags.known_runs([id_]) or control.store.traffic.runs.state(id_):
-        return
+        return False
     # Twice, because a worker may have taken the message during the first search.
     missing = MissingCall([CallId(id_)])
-    if missing.is_unknown(control) and missing.is_unknown(control):
-        message = f"{kind} {id_} is neither queued nor on record; if it arrives, it will not start"
-        raise NotFound(kind, id_, message=message, remedy="check the ID: flowctl ls calls")
+    return missing.is_unknown(control) and missing.is_unknown(control)
 
 
 def run_outcomes(

@@ -7,7 +7,6 @@ import re
 import pytest
 
 from flowctl import App, LocalFlow
-from flowctl.base import exit_codes
 from flowctl.services.records import input_search
 from tests.advice import run_command
 from tests.billing_app import charge, flow, notify
@@ -58,8 +57,9 @@ def test_a_search_ends_at_its_limit_and_can_continue(
 
 @pytest.mark.parametrize("whole", [[], ["--run"]])
 @pytest.mark.parametrize("state_url", ["sqlite"], indirect=True)
-def test_cancelling_an_invented_id_fails(flow: LocalFlow, whole: list[str]) -> None:
+def test_cancelling_an_invented_id_warns(flow: LocalFlow, whole: list[str]) -> None:
     code, output = run_command(flow._control, ["cancel", "0123456789abcdef" * 2, *whole])
-    assert (code, "neither queued nor on record" in output) == (exit_codes.NOT_FOUND, True)
+    assert (code, "neither queued nor on record" in output) == (0, True)
     delayed = charge.options(delay="1h").send("a")
-    assert run_command(flow._control, ["cancel", delayed.id, *whole])[0] == 0
+    code, output = run_command(flow._control, ["cancel", delayed.id, *whole])
+    assert (code, "warning" in output) == (0, False)
