@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from flowctl.authoring.decorators import PLUGS, Edge
 from flowctl.authoring.schema_fit import Schema, obstacle
@@ -23,15 +23,17 @@ from flowctl.authoring.values import (
     network_values,
 )
 from flowctl.errors import InvalidInput
+from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.calls import field_paths
-from flowctl.model.networks.nodes import SOURCELESS
+from flowctl.model.networks.nodes import SOURCELESS, ProcessorType
 from flowctl.portable.converters.record_types import check_names
 from flowctl.portable.converters.scalar_types import Mismatch
 from flowctl.portable.tasks.app import App, Task
-from flowctl.portable.tasks.events import PROCESSOR as EVENTS
-from flowctl.portable.tasks.events import Event
 from flowctl.portable.tasks.options import NetworkOptions, ProcessorOptions, SocketOptions
 from flowctl.portable.tasks.signatures import schema_text
+
+if TYPE_CHECKING:  # in a task, `flowctl.portable` may be that of an agent of the previous release
+    from flowctl.portable.tasks.events import Event
 
 _NETWORK_KEYS = NetworkOptions.__optional_keys__
 _PROCESSOR_KEYS = ProcessorOptions.__optional_keys__ - SocketOptions.__optional_keys__
@@ -95,20 +97,21 @@ def _check_approvals(app: App) -> None:
 def _with_event_types(app: App, processor: str) -> Mapping[str, Any]:
     """Return the keys of a processor, in which the socket of each event has its schema."""
     keys = app.processors.get(processor, {})
-    if processor != EVENTS or not app.events:
+    if keys.get("type") != ProcessorType.EVENT:
         return keys
-    sockets = dict(keys["sockets"])
+    sockets = dict(keys.get("sockets", {}))
     for event in app.events.values():
-        sockets[event.name] = {**sockets[event.name], "schema": _event_schema(app, event)}
+        if processor_of(SocketName(event.socket)) == processor:
+            socket = sockets[event.name]
+            sockets[event.name] = {**socket, "schema": _event_schema(event, socket["named_by"])}
     return {**keys, "sockets": sockets}
 
 
-def _event_schema(app: App, event: Event[Any]) -> Any:
+def _event_schema(event: Event[Any], path: str) -> Any:
     try:
         schema = json.loads(schema_text(event.converter))
     except Mismatch as error:
         raise InvalidInput(f'the event "{event.name}": {error}') from None
-    path = app.processors[EVENTS]["sockets"][event.name]["named_by"]
     with suppress(ValueError):  # the recipe reports an invalid path
         steps = field_paths.parse(path)
         if reason := obstacle(Schema(schema), steps) if steps else "it must name a field":

@@ -51,7 +51,6 @@ if TYPE_CHECKING:
     from flowctl.model.calls.waits import Wait
     from flowctl.model.listed_runs import ListedRun
     from flowctl.portable.tasks.runs import DeletedCalls
-    from flowctl.services.control import Control
 
 
 class Flow:
@@ -367,7 +366,10 @@ class Flow:
 
         control = self._session.control.with_comment(comment)
         database.require_own_schema(control)
-        parsed_recipes = self._read(control, _with_application(recipe, celery, django), variables)
+        locations = _with_application(recipe, celery, django)
+        parsed_recipes = local.read(locations, control, variables=variables)
+        for parsed in parsed_recipes:
+            self._refuse_other_network(parsed)
         timeout = timeout_seconds(timeout)
         with within(timeout or None):
             plans = applying.plan(control, [with_checkout(parsed) for parsed in parsed_recipes])
@@ -380,14 +382,6 @@ class Flow:
             return applying.carry_out(
                 control, plans, wait=wait, timeout=timeout, on_applied=self._on_applied
             )
-
-    def _read(
-        self, control: Control, locations: local.Recipes, variables: Mapping[str, object] | None
-    ) -> list[recipe_reading.Recipe]:
-        parsed_recipes = local.read(locations, control, variables=variables)
-        for parsed in parsed_recipes:
-            self._refuse_other_network(parsed)
-        return parsed_recipes
 
     def find_rollout(self, name: str = "") -> rollout_handles.RolloutHandle:
         """Return the active or latest rollout of a canary, or one by its name.
