@@ -8,7 +8,6 @@ import os
 import signal
 import sys
 from collections.abc import Iterator
-from contextlib import closing
 
 import pytest
 
@@ -168,6 +167,8 @@ def shared_postgres(
     yield _postgres_of_process
     # Autovacuum starts a process for each database once a minute.
     _postgres_of_process.drop_databases()
+    # Roles belong to the whole server, and other modules use the same names for their accounts.
+    _postgres_of_process.drop_roles()
 
 
 @pytest.fixture(scope="module")
@@ -177,13 +178,9 @@ def postgres_url(shared_postgres: postgres.PostgresServer) -> str:
 
 
 @pytest.fixture(scope="module")
-def postgres_module_url(shared_postgres: postgres.PostgresServer) -> Iterator[str]:
+def postgres_module_url(shared_postgres: postgres.PostgresServer) -> str:
     """The URL of a migrated Postgres database for the cluster of one module."""
-    url = shared_postgres.migrated_database()
-    yield url
-    # The login roles of its accounts belong to the whole server, and other modules use the same names.
-    with closing(open_store(url)) as store:
-        store.drop()
+    return shared_postgres.migrated_database()
 
 
 @pytest.fixture

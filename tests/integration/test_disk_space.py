@@ -55,6 +55,8 @@ def size_of(file: Path) -> int:
 def test_the_files_shrink_while_others_have_them_open(
     store: Store, file: Path, monkeypatch: pytest.MonkeyPatch, is_earlier: bool
 ) -> None:
+    with closing(sqlite3.connect(file)) as connection:
+        empty_size = len(connection.serialize())
     if is_earlier:
         make_earlier(file)
     with closing(open_store(f"sqlite:///{file}")) as other:
@@ -65,7 +67,7 @@ def test_the_files_shrink_while_others_have_them_open(
                 stores.beat(other, "host")
                 monkeypatch.setattr(disk_space, "REWRITTEN_IN_USE", 0)
             assert store.disk_space.release() > 9 * MEGABYTE
-            assert size_of(file) < MEGABYTE
+            assert size_of(file) < empty_size + MEGABYTE / 10
             assert other.traffic.calls.result("kept") is not None
             is_earlier = False  # only the first time is it rewritten
 

@@ -34,6 +34,16 @@ done
 # Thousands of files: nobody waits for their removal.
 rm -rf "$1" &
 """
+_DROP_ROLES = """
+DO $$ DECLARE made name; BEGIN
+    FOR made IN SELECT rolname FROM pg_roles
+        WHERE rolname !~ '^pg_' AND rolname NOT IN ('flow', '{owner}') ORDER BY oid DESC
+    LOOP
+        BEGIN EXECUTE format('DROP ROLE %I', made);
+        EXCEPTION WHEN dependent_objects_still_exist THEN NULL; END;
+    END LOOP;
+END $$
+"""
 
 
 def programs() -> Path | None:
@@ -151,6 +161,10 @@ class PostgresServer:
         """Drop the databases that `database` has made."""
         while self._databases:
             self.query(f"DROP DATABASE IF EXISTS {self._databases.pop()} WITH (FORCE)")
+
+    def drop_roles(self) -> None:
+        """Drop the roles that tests have made, except those that still own something."""
+        self.query(_DROP_ROLES.format(owner=self._owner))
 
     def restrict(self, *, is_pooled: bool) -> None:
         """Give later databases to an owner who is no superuser, as managed servers do."""
