@@ -9,7 +9,6 @@ guard holds while its handler runs.
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime
 
 import msgspec
@@ -45,23 +44,20 @@ from flowctl.portable.formats.references import split_list, whole_reference
 _EMPTY = b"[]"
 
 
-@dataclass(frozen=True, slots=True)
-class Move:
+class Move(msgspec.Struct, frozen=True):
     """Something that happens at a position."""
 
     path: Path
 
 
-@dataclass(frozen=True, slots=True)
-class Send(Move):
+class Send(Move, frozen=True):
     """Call a socket."""
 
     step: Step
     value: Value
 
 
-@dataclass(frozen=True, slots=True)
-class Open(Move):
+class Open(Move, frozen=True):
     """Start a pattern; `total` is the length of its list, 0 if it has none."""
 
     name: str
@@ -71,20 +67,17 @@ class Open(Move):
     deadline: Time | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class Hold(Move):
+class Hold(Move, frozen=True):
     """The body of the guard at `path` has this outcome, which waits for the end of the handler."""
 
     outcome: Value | Failure
 
 
-@dataclass(frozen=True, slots=True)
-class Close(Move):
+class Close(Move, frozen=True):
     """A pattern has its result."""
 
 
-@dataclass(frozen=True, slots=True)
-class Arrive(Move):
+class Arrive(Move, frozen=True):
     """A value arrived for the list of the pattern at `path`."""
 
     index: int
@@ -93,15 +86,13 @@ class Arrive(Move):
     """Whether it stands for a failure that is kept or omitted."""
 
 
-@dataclass(frozen=True, slots=True)
-class End(Move):
+class End(Move, frozen=True):
     """The whole canvas has its result."""
 
     value: Value
 
 
-@dataclass(frozen=True, slots=True)
-class Break(Move):
+class Break(Move, frozen=True):
     """The position has failed. Its part fails when no other step is left to run in it."""
 
     failure: Failure
@@ -114,6 +105,12 @@ _Pending = tuple[Path, Value | Failure, bool]
 def enter(program: Node, path: Path, value: Value) -> Iterator[Move]:
     """Yield the moves that follow when a position receives `value` as input."""
     return _follow(program, (path, value, False))
+
+
+def calls_below_root(program: Node, value: Value) -> int:
+    """Return the `Open.starts` of a canvas that receives `value` as input."""
+    first = next(enter(program, (), value))
+    return first.starts if isinstance(first, Open) else 0
 
 
 def complete_child(program: Node, path: Path, value: Value) -> Iterator[Move]:

@@ -12,7 +12,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
-from msgspec import json, structs
+from msgspec import Struct, json, structs
 
 from flowctl.model.addresses import SocketName
 from flowctl.model.calls.calls import Answer, Call, workerless_call
@@ -41,8 +41,7 @@ from flowctl.planning.canvas import (
 CanvasPosition = tuple[CallId, Path]
 
 
-@dataclass(frozen=True, slots=True)
-class Arrival:
+class Arrival(Struct, frozen=True):
     """A value of a list."""
 
     index: int
@@ -52,8 +51,7 @@ class Arrival:
     is_failure: bool
 
 
-@dataclass(frozen=True, slots=True)
-class StepEnd:
+class StepEnd(Struct, frozen=True):
     """The result or failure of the call that is a step."""
 
     pointer: Pointer
@@ -62,6 +60,17 @@ class StepEnd:
     outcome: Value | Failure
     reraises: bool = False
     """See `Finished.reraises`."""
+
+
+class PatternEnd(Struct, frozen=True):
+    """A pattern or a whole canvas that has its result."""
+
+    id: CallId
+    run_id: RunId
+    size: int = 0
+    """Bytes of the result; only a whole canvas stores one."""
+    outputs: int = 0
+    """The number of calls that the result starts over plugs."""
 
 
 @dataclass(slots=True)
@@ -75,16 +84,13 @@ class CanvasChanges:
     """Messages with their owners."""
     opened: dict[CallId, Call] = field(default_factory=dict)
     """Started patterns, except roots, which are recorded already."""
-    roots: dict[CallId, int] = field(default_factory=dict)
-    """Started roots, with the number of calls that they start."""
     nodes: list[tuple[CallId, str, int, datetime | None]] = field(default_factory=list)
     """Started patterns: canvas, position, length of the list, and deadline."""
     lists: list[tuple[Canvas, Path, int]] = field(default_factory=list)
     """Those of them that have a list, with its length."""
     held: list[tuple[CallId, Hold]] = field(default_factory=list)
     """The guards whose handlers start, each with its canvas."""
-    finished: dict[RunId, list[CallId]] = field(default_factory=dict)
-    """Patterns that have their results, by their runs."""
+    finished: list[PatternEnd] = field(default_factory=list)
     arrivals: dict[CanvasPosition, list[Arrival]] = field(default_factory=lambda: defaultdict(list))
     ended: list[tuple[Canvas, Value, CallId]] = field(default_factory=list)
     """Canvases with their results, and the owners of these."""
@@ -99,7 +105,7 @@ class CanvasChanges:
     @property
     def has_work(self) -> bool:
         """Whether anything was collected."""
-        return bool(self.steps or self.roots or self.touched or self.outgoing or self.answers)
+        return bool(self.steps or self.nodes or self.touched or self.outgoing or self.answers)
 
     def touch(self, canvas: Canvas, path: Path, owner: CallId) -> None:
         """Note that the parts around a position may have no step left to run."""
@@ -153,16 +159,14 @@ class CanvasChanges:
         self.nodes.append((canvas.id, path_text(move.path), move.total, deadline))
         if move.total:
             self.lists.append((canvas, move.path, move.total))
-        if not move.path:
-            self.roots[canvas.id] = move.starts
-            return
-        call = _pattern(canvas, move, self._moment())
-        self.opened[call.id] = call
+        if move.path:
+            call = _pattern(canvas, move, self._moment())
+            self.opened[call.id] = call
 
     def _close(self, canvas: Canvas, move: Close) -> None:
         call_id = node_id(canvas.id, move.path)
         if (call := self.opened.get(call_id)) is None:
-            self.finished.setdefault(RunId(canvas.run_id), []).append(call_id)
+            self.finished.append(PatternEnd(call_id, RunId(canvas.run_id)))
         else:
             self.opened[call_id] = structs.replace(
                 call, status=CallStatus.FINISHED, finished_at=self.now, duration=0.0

@@ -57,6 +57,8 @@ class Exits(Struct, frozen=True, kw_only=True):
 
 def after_result(exits: Exits, canvas: Canvas, result: Value, now: datetime) -> Aftermath:
     """Return what follows from the result of a composition."""
+    if not (exits.plugs or canvas.gathers):
+        return Aftermath([], [], False)
     message = canvas.task_message()
     tickets = _tickets(exits, canvas)
     plugs = exits.of_kind(PlugKind.RESULT)

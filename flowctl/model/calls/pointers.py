@@ -18,6 +18,8 @@ DEADLINE_MARK = "@"
 _MARKS = f"?!{CAUGHT_MARK}{HANDLER_MARK}*{DEADLINE_MARK}"
 """The marks in the text of a pointer, in the order of its flags."""
 MARKS_AFTER_CAUGHT = _MARKS.partition(CAUGHT_MARK)[2]
+_CACHED_POSITIONS = 1024
+"""A worker converts the position of each step several times, and the runs of a task share them."""
 
 
 class Pointer(Struct, frozen=True):
@@ -60,11 +62,8 @@ def read_pointer(text: str) -> Pointer | None:
     ((), None, None)
     """
     canvas, _, marked_path = text.rpartition(":")
-    numbers = marked_path.rstrip(_MARKS)
-    path = read_path(numbers)
-    if not canvas or path is None:
-        return None
-    return Pointer(CallId(canvas), path, *_flags(marked_path[len(numbers) :]))
+    position = _read_position(marked_path)
+    return Pointer(CallId(canvas), position[0], *position[1]) if canvas and position else None
 
 
 def is_in_caught_part(pointer_text: str) -> bool:
@@ -72,11 +71,16 @@ def is_in_caught_part(pointer_text: str) -> bool:
     return pointer_text.rstrip(MARKS_AFTER_CAUGHT).endswith(CAUGHT_MARK)
 
 
-@lru_cache(maxsize=64)
-def _flags(marks: str) -> tuple[bool, ...]:
-    return tuple(mark in marks for mark in _MARKS)
+@lru_cache(maxsize=_CACHED_POSITIONS)
+def _read_position(marked_path: str) -> tuple[Path, tuple[bool, ...]] | None:
+    """Return the path and the flags of a pointer."""
+    numbers = marked_path.rstrip(_MARKS)
+    path = read_path(numbers)
+    marks = marked_path[len(numbers) :]
+    return None if path is None else (path, tuple(map(marks.__contains__, _MARKS)))
 
 
+@lru_cache(maxsize=_CACHED_POSITIONS)
 def path_text(path: Path) -> str:
     """Return a path as text, such as `0.17`; empty for the root."""
     return ".".join(map(str, path))

@@ -13,7 +13,7 @@ import uuid
 
 ERA = 5
 """Digits of the time in an ID; they repeat every nineteen hours, which only costs some space."""
-_NAMESPACE = uuid.UUID("6f1d3c0e-52f5-5c1b-9d0a-1f2f0c7a9b11")
+_NAMESPACE = uuid.UUID("6f1d3c0e-52f5-5c1b-9d0a-1f2f0c7a9b11").bytes
 _TRACEPARENT = r"[0-9a-f]{2}-(?!0{32})([0-9a-f]{32})-(?!0{16})([0-9a-f]{16})-([0-9a-f]{2})"
 
 
@@ -23,7 +23,7 @@ def is_id(text: str) -> bool:
     >>> is_id(derived_id("parse")), is_id("parse")
     (True, False)
     """
-    return len(text) == 32 and set(text) <= set("0123456789abcdef")
+    return len(text) == 32 and not text.strip("0123456789abcdef")
 
 
 def random_digits() -> str:
@@ -32,8 +32,18 @@ def random_digits() -> str:
 
 
 def derived_id(*parts: str) -> str:
-    """Return the ID derived from these parts, always the same."""
-    return uuid.uuid5(_NAMESPACE, "\x1f".join(parts)).hex
+    """Return the ID derived from these parts, always the same.
+
+    It is a UUID of version 5, for which the module `uuid` takes three times as long:
+
+    >>> derived_id("a", "b") == uuid.uuid5(uuid.UUID(bytes=_NAMESPACE), "a\\x1fb").hex
+    True
+    """
+    import hashlib  # a first send does not need it
+
+    digits = hashlib.sha1(_NAMESPACE + "\x1f".join(parts).encode()).hexdigest()
+    variant = "89ab"[int(digits[16], 16) % 4]
+    return f"{digits[:12]}5{digits[13:16]}{variant}{digits[17:32]}"
 
 
 def descendant_id(ancestor: str, *parts: str) -> str:

@@ -474,6 +474,23 @@ class PostgresDriver(Driver):
         """Delete the rows whose columns are one of the keys."""
         cursor.execute(*deletion(table, columns, keys))
 
+    def update(
+        self, cursor: Any, table: str, assignments: str, condition: str, rows: Sequence[Any]
+    ) -> list[str]:
+        """Update rows in one statement, and return the IDs of those that met the condition.
+
+        Each row reads its values from an object. In a join, the server may compare all pairs.
+        """
+        values = (f"(by_id -> id ->> {at})::{_type_of(value)}" for at, value in enumerate(rows[0]))
+        by_id = {row[0]: row for row in rows}
+        cursor.execute(
+            f"UPDATE {table} SET {assignments.format(*values)} "
+            "FROM (SELECT %s::jsonb AS by_id) AS given "
+            f"WHERE id = ANY(%s) AND {condition} RETURNING id",
+            [msgspec.json.encode(by_id).decode(), _array(list(by_id))],
+        )
+        return [id_ for (id_,) in cursor.fetchall()]
+
     def among(self, keys: Sequence[str | int]) -> tuple[str, list[Any]]:
         """Return the comparison with an array."""
         return "= ANY(%s)", [_array(keys)]
@@ -481,8 +498,7 @@ class PostgresDriver(Driver):
     def look_up(self, cursor: Any, query: str, looks: Sequence[Any]) -> Sequence[Any]:
         """Join with a table of all elements: the server plans one query instead of hundreds."""
         names = [f"v{number}" for number in range(len(looks[0]))]
-        kinds = ["bigint" if isinstance(value, int) else "text" for value in looks[0]]
-        values = ", ".join(f"%s::{kind}[]" for kind in kinds)
+        values = ", ".join(f"%s::{_type_of(value)}[]" for value in looks[0])
         lookup = query.format(*(f"look.{name}" for name in names))
         cursor.execute(
             f"SELECT found.* FROM unnest({values}) AS look ({', '.join(names)}), "
@@ -522,6 +538,10 @@ class PostgresDriver(Driver):
         cursor.execute("SELECT current_setting('server_version'), current_database()")
         version, database = cursor.fetchone()
         return f"Postgres {version}, database {database} at {self.location}: ok"
+
+
+def _type_of(value: int | str) -> str:
+    return "bigint" if isinstance(value, int) else "text"
 
 
 def _array(values: Sequence[Any]) -> str | list[Any]:

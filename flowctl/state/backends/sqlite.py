@@ -307,9 +307,17 @@ class SqliteDriver(Driver):
         where = " AND ".join(f"{name} = ?" for name in columns)
         cursor.executemany(f"DELETE FROM {table} WHERE {where}", keys)
 
+    def update(
+        self, cursor: Any, table: str, assignments: str, condition: str, rows: Sequence[Any]
+    ) -> list[str]:
+        """Update rows one by one, and return the IDs of those that met the condition."""
+        statement = f"UPDATE {table} SET {assignments} WHERE id = {{0}} AND {condition}"
+        sql = _with_parameters(statement, len(rows[0]))
+        return [row[0] for row in rows if cursor.execute(sql, row).rowcount]
+
     def look_up(self, cursor: Any, query: str, looks: Sequence[Any]) -> Sequence[Any]:
         """Run a statement for each element: that costs almost nothing, and it is compiled once."""
-        sql = query.format(*(f"?{number}" for number in range(1, len(looks[0]) + 1)))
+        sql = _with_parameters(query, len(looks[0]))
         return [row for look in looks for row in cursor.execute(sql, look)]
 
     def tables(self, cursor: Any) -> set[str]:
@@ -353,6 +361,11 @@ def _insert(table: str, columns: tuple[str, ...], rule: str, sizes: tuple[int, .
     )
     names = ", ".join(f'"{name}"' for name in columns)
     return f"INSERT INTO {table} ({names}) VALUES ({'),('.join(rows)}) {rule}"
+
+
+def _with_parameters(statement: str, count: int) -> str:
+    """Return a statement with `?1`, `?2` ... in place of `{0}`, `{1}` ..."""
+    return statement.format(*(f"?{number}" for number in range(1, count + 1)))
 
 
 def _is_shared(column: Sequence[Any]) -> bool:

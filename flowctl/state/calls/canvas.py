@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Sequence
+from datetime import timedelta
 
 from msgspec import UNSET, structs
 
@@ -31,7 +32,7 @@ from flowctl.model.calls.messages import (
     Message,
     Outgoing,
 )
-from flowctl.model.calls.pointers import Path, path_text, read_pointer
+from flowctl.model.calls.pointers import path_text, read_pointer
 from flowctl.model.calls.values import NULL, Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
@@ -47,15 +48,15 @@ from flowctl.planning.canvas import (
     part_of,
     pointer_of,
 )
-from flowctl.planning.canvas_transaction import Arrival, CanvasChanges, CanvasPosition, StepEnd
+from flowctl.planning.canvas_transaction import CanvasChanges, StepEnd
 from flowctl.state.calls import previous_release, returning_steps
 from flowctl.state.calls.call_rows import PROGRESS, error_of, write_calls
 from flowctl.state.calls.canvas_closing import ENDED_BY_BRANCH, REASONS, Closing
-from flowctl.state.calls.canvas_deadlines import due_at
+from flowctl.state.calls.canvas_deadlines import server_offset
 from flowctl.state.calls.canvas_ends import CanvasEnds
 from flowctl.state.calls.canvas_failures import CanvasFailures
 from flowctl.state.calls.canvas_guards import after_handler, hold
-from flowctl.state.calls.canvas_lists import fit_results, list_value
+from flowctl.state.calls.canvas_lists import CanvasLists
 from flowctl.state.calls.canvas_parts import FailedParts
 from flowctl.state.calls.canvas_rows import (
     CANCELLED,
@@ -65,7 +66,6 @@ from flowctl.state.calls.canvas_rows import (
     CanvasRows,
     LockedCanvas,
     inside,
-    slot_id,
 )
 from flowctl.state.calls.outbox import load_unsent, put
 from flowctl.state.calls.part_counts import PartCounter
@@ -347,9 +347,10 @@ class Canvases:
             arrivals = changes.arrivals
             changes.arrivals = defaultdict(list)
             locked = self.rows.lock({canvas for canvas, _ in arrivals})
-            for (canvas, path), last in self._store_arrivals(arrivals, locked):
+            lists = CanvasLists(self._database, locked, self._parts)
+            for (canvas, path), value in sorted(lists.add(arrivals).items()):
                 tree = locked[canvas].tree
-                value = list_value(self._database, tree, self._take_values(canvas, path))
+                last = arrivals[canvas, path][-1]
                 moves = complete_list(tree.program, path, value)
                 changes.follow(tree, moves, last.cause, last.owner)
             self._write_nodes(changes)
@@ -357,9 +358,10 @@ class Canvases:
             self._parts.start(*started)
 
     def _write_nodes(self, changes: CanvasChanges) -> None:
+        has_deadlines = any(deadline for *_, deadline in changes.nodes)
+        offset = server_offset(self._database) if has_deadlines else timedelta()
         rows = [
-            (*node, 0, deadline and micros(due_at(self._database, deadline)))
-            for *node, deadline in changes.nodes
+            (*node, 0, deadline and micros(deadline + offset)) for *node, deadline in changes.nodes
         ]
         changes.nodes = []
         columns = ("canvas", "path", "total", "arrived", "due_at")
@@ -367,47 +369,6 @@ class Canvases:
         if changes.held:
             hold(self._database, changes.held)
             changes.held = []
-
-    def _store_arrivals(
-        self, arrivals: dict[CanvasPosition, list[Arrival]], locked: dict[CallId, LockedCanvas]
-    ) -> list[tuple[CanvasPosition, Arrival]]:
-        """Store values; return the lists that are full now, with the value that completed each."""
-        rows = []
-        by_slot = {}
-        for (canvas, path), values in arrivals.items():
-            results = [value.body for value in values]
-            bodies = fit_results(self._database, locked[canvas].tree, path, results)
-            for value, body in zip(values, bodies, strict=True):
-                id_ = slot_id(canvas, path, value.index)
-                by_slot[id_] = (canvas, path), value
-                rows.append((id_, canvas, path_text(path), value.index, body))
-        names = ("id", "canvas", "path", "position", "body")
-        new = defaultdict[CanvasPosition, list[Arrival]](list)
-        for id_ in upsert(self._database, "canvas_slot", names, rows, KEEP_ROW):
-            position, value = by_slot[id_]
-            new[position].append(value)
-        return [
-            ((canvas, path), arrivals[canvas, path][-1])
-            for canvas, path in sorted(new)
-            if self._count_arrivals(locked[canvas].tree, path, new[canvas, path])
-        ]
-
-    def _count_arrivals(self, canvas: Canvas, path: Path, values: Sequence[Arrival]) -> bool:
-        """Count new values; return whether they were the last missing ones of a list."""
-        where = [CanvasNodeRow.canvas == canvas.id, CanvasNodeRow.path == path_text(path)]
-        update(self._database, CanvasNodeRow, where, arrived=CanvasNodeRow.arrived + len(values))
-        rows = select(self._database, [CanvasNodeRow.arrived, CanvasNodeRow.total], *where)
-        if any(arrived <= total for arrived, total in rows):  # else the list was full before
-            for value in values:
-                self._parts.end(canvas, (*path, value.index), has_failed=value.is_failure)
-        return any(arrived == total for arrived, total in rows)
-
-    def _take_values(self, canvas: CallId, path: Path) -> list[bytes]:
-        where = [CanvasSlotRow.canvas == canvas, CanvasSlotRow.path == path_text(path)]
-        order = (CanvasSlotRow.position,)
-        rows = select(self._database, [CanvasSlotRow.body], *where, order=order)
-        delete(self._database, CanvasSlotRow, *where)
-        return [body for (body,) in rows]
 
     def _write_changes(self, changes: CanvasChanges, on_conflict: str) -> None:
         rows = [
@@ -421,18 +382,15 @@ class Canvases:
                 self.rows.save(canvas)
         written = write_calls(self._database, changes.opened.values(), on_conflict)
         self.rows.finished.update(finished_runs(changes.opened[CallId(id_)] for id_ in written))
-        for id_, starts in changes.roots.items():
-            update(self._database, CallRow, [CallRow.id == id_], outputs=CallRow.outputs + starts)
-        for run_id, ids in changes.finished.items():
-            self.rows.finish_calls(run_id, ids, changes.now)
+        self.rows.finish_calls(changes.finished, changes.now)
 
     # The ends of canvases
 
     def _end_finished_and_failed(self, changes: CanvasChanges, following: CanvasChanges) -> None:
         """End the canvases that have a result, and the parts in which no step is left to run."""
         ends = CanvasEnds(self.rows, following)
-        for tree, result, owner in changes.ended:
-            ends.finish(tree, result, owner)
+        if changes.ended:
+            ends.finish(changes.ended)
         ended = {tree.id for tree, _, _ in changes.ended}
         for id_, canvas in self.rows.lock(changes.touched.keys() - ended).items():
             if canvas.has_failures:

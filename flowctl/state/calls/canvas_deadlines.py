@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from math import inf
 
 from peewee import SQL
@@ -122,14 +122,14 @@ def renew_deadlines(rows: CanvasRows, canvas: Canvas, steps: Sequence[Path]) -> 
     for path, count in sorted(reopened.items()):
         node = at(canvas.program, path)
         if isinstance(node, Deadline) and rows.running_branches(canvas.id, path) <= count:
-            renewed = due_at(database, moment_of(node.at, now))
+            renewed = moment_of(node.at, now) + server_offset(database)
             update(database, CanvasNodeRow, _is_at(canvas.id, path), due_at=renewed)
 
 
-def due_at(database: Database, deadline: datetime) -> datetime:
-    """Return a deadline on the clock of the database server, which all hosts share."""
+def server_offset(database: Database) -> timedelta:
+    """Return what to add to a deadline for the clock of the database server, which hosts share."""
     now = database.clock.now()
-    return deadline + (server_time(database) - now) if database.driver.now else deadline
+    return server_time(database) - now if database.driver.now else timedelta()
 
 
 def _is_at(canvas: CallId, path: Path) -> list[object]:

@@ -9,6 +9,9 @@ whose task was removed: the message waits in the queue of that task until a user
 
 from __future__ import annotations
 
+from collections import defaultdict
+from collections.abc import Sequence
+
 from msgspec import structs
 
 from flowctl.base.text.approval_links import hide_links, hide_links_in_body
@@ -26,11 +29,11 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import PlugKind
 from flowctl.model.states import CallStatus
 from flowctl.planning import composition_ends
-from flowctl.planning.canvas_transaction import CanvasChanges, StepEnd
+from flowctl.planning.canvas_transaction import CanvasChanges, PatternEnd, StepEnd
 from flowctl.planning.composition_ends import Exits
 from flowctl.state.calls.call_rows import FIRST, error_of, write_calls
 from flowctl.state.calls.canvas_failures import reports_of
-from flowctl.state.calls.canvas_rows import CanvasRows
+from flowctl.state.calls.canvas_rows import CanvasRows, close_patterns, patterns_of
 from flowctl.state.calls.kept_places import free_unless_needed
 from flowctl.state.calls.silent_failures import FINAL_MARK
 from flowctl.state.db.bulk_sql import insert_new
@@ -57,27 +60,43 @@ class CanvasEnds:
         self._now = changes.now
         self._has_read_revision = False
 
-    def finish(self, canvas: Canvas, result: Value, owner: CallId) -> None:
-        """End a canvas with its result."""
-        row = (canvas.id, result.content_type, hide_links_in_body(result.body))
-        insert_new(self._database, "result", ("call_id", "content_type", "body"), [row])
-        outputs = 0
+    def finish(self, ended: Sequence[tuple[Canvas, Value, CallId]]) -> None:
+        """End canvases, each with its result and the owner."""
+        rows = [
+            (canvas.id, result.content_type, hide_links_in_body(result.body))
+            for canvas, result, _ in ended
+        ]
+        insert_new(self._database, "result", ("call_id", "content_type", "body"), rows)
+        ends = []
+        for canvas, result, owner in ended:
+            outputs = self._pass_on_result(canvas, result, owner)
+            ends.append(PatternEnd(canvas.id, RunId(canvas.run_id), len(result.body), outputs))
+            self._changes.answers.append(answer_of(canvas, result))
+        self._end_left_patterns([canvas for canvas, _, _ in ended])
+        self._rows.finish_calls(ends, self._now)
+        self._rows.forget([end.id for end in ends])
+
+    def _pass_on_result(self, canvas: Canvas, result: Value, owner: CallId) -> int:
+        """Pass the result to the outer canvas or the exit; return the number of new calls."""
         if pointer := _outer_step(canvas):
             self._changes.steps.append(StepEnd(pointer, canvas.id, owner, result))
-        elif exits := self._exits(canvas):
+            return 0
+        if exits := self._exits(canvas):
             aftermath = composition_ends.after_result(exits, canvas, result, self._now)
-            outputs = self._send(aftermath, owner)
-        elif canvas.exit:
-            self._changes.report_result(canvas, result, owner)
-            outputs = 1
-        if any(getattr(node, "keep", False) for _, node in nodes(canvas.program)):
-            # Workers of 0.6.0 have left the patterns around a kept failure waiting.
-            self._rows.end_patterns(canvas.id, (), _status_of_patterns(canvas), self._now)
-        # First: an account may not change the finished call of another host.
-        self._update(canvas, size=len(result.body), outputs=CallRow.outputs + outputs)
-        self._rows.finish_calls(RunId(canvas.run_id), [canvas.id], self._now)
-        self._changes.answers.append(answer_of(canvas, result))
-        self._rows.forget([canvas.id])
+            return self._send(aftermath, owner)
+        if not canvas.exit:
+            return 0
+        self._changes.report_result(canvas, result, owner)
+        return 1
+
+    def _end_left_patterns(self, canvases: Sequence[Canvas]) -> None:
+        """End the patterns around kept failures, which workers of 0.6.0 have left waiting."""
+        by_status = defaultdict[CallStatus, list[CallId]](list)
+        for canvas in canvases:
+            if any(getattr(node, "keep", False) for _, node in nodes(canvas.program)):
+                by_status[_status_of_patterns(canvas)].append(canvas.id)
+        for status, ids in by_status.items():
+            close_patterns(self._database, patterns_of(self._database, ids), status, self._now)
 
     def fail(self, canvas: Canvas, failure: Failure, cause: CallId, owner: CallId) -> None:
         """End a canvas with the failure of the call `cause`.
@@ -153,12 +172,13 @@ class CanvasEnds:
     def end_round(self, canvas: Canvas) -> None:
         """End a round of a loop without a result: the next round has replaced it."""
         ids = [*self._rows.pattern_ids(canvas.id, ()), canvas.id]
-        self._rows.finish_calls(RunId(canvas.run_id), ids, self._now)
+        self._rows.finish_calls([PatternEnd(id_, RunId(canvas.run_id)) for id_ in ids], self._now)
         self._rows.forget([canvas.id])
 
     def _send(self, aftermath: Aftermath, owner: CallId) -> int:
         """Send what follows from an end; return the number of calls that result from it."""
-        write_calls(self._database, aftermath.records, FIRST)
+        if aftermath.records:
+            write_calls(self._database, aftermath.records, FIRST)
         self._changes.outgoing += [(owner, outgoing) for outgoing in aftermath.outgoing]
         return aftermath.outputs
 

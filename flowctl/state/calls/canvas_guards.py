@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import replace
 
 from msgspec import UNSET, structs
 
@@ -20,16 +20,19 @@ from flowctl.state.db.bulk_sql import insert_new
 from flowctl.state.db.canvas_tables import CanvasNodeRow, CanvasSlotRow
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import encode
-from flowctl.state.db.rows import delete, select, update
+from flowctl.state.db.rows import among, delete, select, update
 
 
 def hold(database: Database, held: Sequence[tuple[CallId, Hold]]) -> None:
     """Store the outcomes of bodies, and note that their handlers have started."""
     rows = []
+    by_path = defaultdict[str, list[CallId]](list)
     for canvas, move in held:
         path = path_text(move.path)
         rows.append((slot_id(canvas, move.path, BODY), canvas, path, BODY, _body(move.outcome)))
-        is_guard = [CanvasNodeRow.canvas == canvas, CanvasNodeRow.path == path]
+        by_path[path].append(canvas)
+    for path, canvases in by_path.items():
+        is_guard = [among(database, CanvasNodeRow.canvas, canvases), CanvasNodeRow.path == path]
         update(database, CanvasNodeRow, is_guard, arrived=1)
     insert_new(database, "canvas_slot", ("id", "canvas", "path", "position", "body"), rows)
 
@@ -47,7 +50,7 @@ def after_handler(database: Database, canvas: Canvas, step: StepEnd) -> StepEnd 
         return None
     delete(database, CanvasSlotRow, is_held)
     outcome = held_outcome(rows[0][0]) if guard.always or step.reraises else step.outcome
-    return replace(step, pointer=pointer_of(canvas, path), outcome=outcome)
+    return structs.replace(step, pointer=pointer_of(canvas, path), outcome=outcome)
 
 
 def _body(outcome: Value | Failure) -> bytes:

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
-from peewee import SQL, fn
+from peewee import SQL
 
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.canvas import STEP_FAILED, Canvas, Deadline, Step, children, node_id
@@ -24,15 +24,15 @@ from flowctl.model.calls.pointers import Path, path_text, read_path
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import at
+from flowctl.planning.canvas_transaction import PatternEnd
 from flowctl.planning.composition_ends import Exits
 from flowctl.state.calls.call_rows import error_of
-from flowctl.state.db.bulk_sql import chunks
+from flowctl.state.db.bulk_sql import chunks, update_rows
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasRow, CanvasSlotRow
 from flowctl.state.db.database import Database
 from flowctl.state.db.deferred_writes import DeferredWrites
-from flowctl.state.db.fields import micros
+from flowctl.state.db.fields import encode, micros
 from flowctl.state.db.rows import among, cached_sql, count, select, update
-from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.networks import canvas_deletion
 
 CANCELLED = "cancelled"
@@ -44,6 +44,13 @@ AFTER_DEADLINE = "deadline"
 FROM_OUTSIDE = (CANCELLED, WITH_OUTER, AFTER_DEADLINE)
 _CACHED = 64
 """Canvas trees cached per process: they never change, and parsing one for each call is slow."""
+_IS_WAITING = "status || '' = 'waiting'"
+"""Written so that no plan uses the index of all waiting calls."""
+_END_TIMES = (
+    "finished_at = {1}, duration = COALESCE(duration, ({1} - COALESCE(started_at, {1})) / 1e6)"
+)
+"""A task that returned a composition keeps the duration for which it occupied an executor."""
+_FINISH = f"status = 'finished', {_END_TIMES}, size = {{2}}, outputs = outputs + {{3}}"
 
 
 @dataclass(slots=True)
@@ -109,7 +116,8 @@ class CanvasRows:
         known = ((id_, self._read_trees.get(id_) or cached.get(id_)) for id_ in selected)
         trees = {id_: canvas for id_, canvas in known if canvas}
         for some in chunks(sorted(selected - trees.keys())):
-            rows = select(self.database, [CanvasRow.id, CanvasRow.canvas], CanvasRow.id.in_(some))
+            chosen = among(self.database, CanvasRow.id, some)
+            rows = select(self.database, [CanvasRow.id, CanvasRow.canvas], chosen)
             trees |= {CallId(id_): canvas for id_, canvas in rows}
         self._read_trees |= trees
         cached.update(trees)
@@ -137,12 +145,13 @@ class CanvasRows:
             nests = {tree.nest or tree.id for tree in trees} - self._locked.keys()
             for some in chunks(sorted(nests)):
                 fields = [CanvasRow.id]
-                select(self.database, fields, CanvasRow.id.in_(some), order=fields, locked=True)
+                chosen = among(self.database, CanvasRow.id, some)
+                select(self.database, fields, chosen, order=fields, locked=True)
 
     def _lock_rows(self, trees: dict[CallId, Canvas]) -> None:
         fields = (CanvasRow.id, CanvasRow.failed, CanvasRow.closed)
         for some in chunks(sorted(trees)):
-            chosen = CanvasRow.id.in_(some)
+            chosen = among(self.database, CanvasRow.id, some)
             rows = select(self.database, fields, chosen, order=fields[:1], locked=True)
             for id_, has_failures, closed in rows:
                 self._locked[id_] = LockedCanvas(trees[id_], has_failures, closed)
@@ -247,13 +256,14 @@ class CanvasRows:
         """Return the IDs of the started patterns of a part, except the root."""
         return [node_id(canvas, path) for path in self.patterns(canvas, part) if path]
 
-    def finish_calls(self, run_id: RunId, ids: Sequence[CallId], now: datetime) -> None:
-        """Record waiting patterns or roots of one run as finished, and count them."""
-        first_of_run = [id_ for id_ in ids if str(id_) == run_id]
-        others = [id_ for id_ in ids if str(id_) != run_id]
-        close_patterns(self.database, first_of_run, CallStatus.FINISHED, now)
-        if closed := close_patterns(self.database, others, CallStatus.FINISHED, now):
-            self.finished[run_id] += closed
+    def finish_calls(self, ends: Sequence[PatternEnd], now: datetime) -> None:
+        """Record waiting patterns or roots as finished, and count them."""
+        time = micros(now)
+        rows = sorted((end.id, time, end.size, end.outputs) for end in ends)
+        closed = update_rows(self.database, "call", _FINISH, _IS_WAITING, rows)
+        self.finished.update(
+            end.run_id for end in ends if end.id in closed and str(end.id) != end.run_id
+        )
 
 
 def slot_id(canvas: CallId, pattern: Path, position: int) -> str:
@@ -282,19 +292,11 @@ def patterns_of(database: Database, canvases: Sequence[str]) -> list[CallId]:
 
 def close_patterns(
     database: Database, ids: Sequence[CallId], status: CallStatus, now: datetime
-) -> int:
-    """Close waiting patterns and return their number; their duration is measured from their start.
-
-    A task that returned a composition keeps the duration of its function, which is what occupied an
-    executor.
-    """
-    outcome: dict[str, object] = {"status": status, "finished_at": now}
+) -> None:
+    """Record waiting patterns as failed or cancelled."""
+    assignments = f"status = '{status}', {_END_TIMES}"
+    values: tuple[int | str, ...] = (micros(now),)
     if status is CallStatus.FAILED:
-        outcome |= {"failure": STEP_FAILED, "error": error_of(STEP_FAILED)}
-    closed = 0
-    for some in chunks(ids):
-        where = [CallRow.id.in_(some), CallRow.status == CallStatus.WAITING]
-        elapsed = (micros(now) - fn.COALESCE(CallRow.started_at, micros(now))) / 1e6
-        duration = fn.COALESCE(CallRow.duration, elapsed)
-        closed += update(database, CallRow, where, duration=duration, **outcome)
-    return closed
+        assignments += ", failure = {2}, error = {3}"
+        values += (encode(STEP_FAILED), error_of(STEP_FAILED))
+    update_rows(database, "call", assignments, _IS_WAITING, [(id_, *values) for id_ in sorted(ids)])

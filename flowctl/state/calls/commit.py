@@ -16,6 +16,7 @@ from functools import partial
 from itertools import chain
 from operator import attrgetter, itemgetter
 
+from msgspec import structs
 from peewee import SQL
 
 from flowctl.base.text.approval_links import hide_links_in_body
@@ -29,6 +30,7 @@ from flowctl.model.calls.separate_runs import started_events
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning import canvas_links
+from flowctl.planning.canvas import calls_below_root
 from flowctl.state.calls.call_owners import end_claims, note_interruptions
 from flowctl.state.calls.call_rows import (
     COLUMNS,
@@ -239,10 +241,7 @@ def _write_outcomes(
     }
     # If this batch is repeated, its timers may have fired meanwhile.
     timers_stored = _recorded_earlier(database, tracked, with_delays)
-    rows = {
-        id_: call_row(database, outcome.call, outcome.given.text, outcome.given.type)
-        for id_, outcome in tracked.items()
-    }
+    rows = _call_rows(database, tracked)
     on_conflict = KEEP_ROW if are_sent_canvases(batch) else OUTCOME
     # Sorted, so that transactions lock the rows in the same order.
     written = upsert(database, "call", WITH_INPUT, sorted(rows.values(), key=_id), on_conflict)
@@ -270,6 +269,17 @@ def _write_outcomes(
     _delete_dependents(database, winners, untracked)
     closed = _close_untracked(database, untracked) if untracked else []
     return new, set(tracked), closed
+
+
+def _call_rows(database: Database, outcomes: Mapping[CallId, Finished]) -> dict[CallId, Row]:
+    rows = {}
+    for id_, outcome in outcomes.items():
+        call = outcome.call
+        if launch := outcome.launch:
+            started = calls_below_root(launch.canvas.program, launch.input)
+            call = structs.replace(call, outputs=call.outputs + started)
+        rows[id_] = call_row(database, call, outcome.given.text, outcome.given.type)
+    return rows
 
 
 def _recorded_earlier(

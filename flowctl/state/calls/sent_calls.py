@@ -141,6 +141,8 @@ def _drop(database: Database, sender: Finished, repeats: set[CallId]) -> None:
         changed["output"] = hide_links(sender.call.output) + warning
     sender.call = structs.replace(sender.call, **changed)
     if sender.record:
+        # The row of a call that starts a canvas also counts the first steps.
+        changed["outputs"] = CallRow.outputs - dropped_outputs
         update(database, CallRow, [CallRow.id == sender.call.id], **changed)
 
 

@@ -53,6 +53,22 @@ def upsert(
     return written
 
 
+def update_rows(
+    database: Database, table: str, assignments: str, condition: str, rows: Sequence[Row]
+) -> set[str]:
+    """Update rows by their IDs, and return the IDs of those that met the condition.
+
+    Each element of `rows` begins with a different ID. The assignments refer to the further values,
+    which are texts or integers, as `{1}`, `{2}` ...
+    """
+    updated: set[str] = set()
+    for chunk in chunks(rows):
+        with representable():
+            cursor = database.cursor()
+            updated.update(database.driver.update(cursor, table, assignments, condition, chunk))
+    return updated
+
+
 def delete_keys(database: Database, table: str, column: str, keys: Sequence[str]) -> None:
     """Delete the rows whose column is one of the keys."""
     for chunk in chunks(keys, _ROWS):

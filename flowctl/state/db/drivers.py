@@ -217,6 +217,12 @@ class Driver(Protocol):
         """Delete the rows whose columns, an index of the table, are one of the keys."""
         ...
 
+    def update(
+        self, cursor: Any, table: str, assignments: str, condition: str, rows: Sequence[Any]
+    ) -> list[str]:
+        """Update rows by their IDs, and return the IDs of those that met the condition."""
+        ...
+
     def among(self, keys: Sequence[str | int]) -> tuple[str, list[Any]]:
         """Return the SQL that compares the column before it with keys, and its one parameter.
 

@@ -23,7 +23,6 @@ from peewee import (
     Function,
     Negated,
     Node,
-    NodeList,
     TextField,
     Value,
     fn,
@@ -141,7 +140,7 @@ def among(database: Database, column: Any, keys: Iterable[str | int]) -> Any:
     keys = list(keys)
     if len(keys) <= _FEW_KEYS:
         return column.in_(keys)
-    return NodeList((column, SQL(*database.driver.among(keys))))
+    return Expression(column, "", SQL(*database.driver.among(keys)))
 
 
 def find(
@@ -408,7 +407,8 @@ def _shape(part: Any, values: list[Any], convert: Callable[[Any], Any] | None = 
             return Negated, _shape(part.node, values, convert)
         case Function(_filter=None, _order_by=None):
             return Function, part.name, _shape(part.arguments, values, convert)
-        case SQL(params=None):
+        case SQL():
+            values += part.params or ()
             return part.sql
         case _:
             return _shape_of_value(part, values, convert)
