@@ -10,7 +10,7 @@ starting again, unless that replay has failed, too.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from peewee import SQL
@@ -19,6 +19,7 @@ from flowctl.model.calls.call_events import AS_NEW_CALL
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.cancellation_keys import Cancellable
 from flowctl.model.calls.pointers import read_pointer
+from flowctl.model.calls.replay_plans import repeat_id, retry_id
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import CallId, RunId, alone
 from flowctl.model.states import TERMINAL, CallStatus
@@ -33,8 +34,8 @@ from flowctl.state.calls.runs import Runs
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Repository, idempotent_writing, reading
 from flowctl.state.db.rows import bump_revision, select, write_events
-from flowctl.state.db.traffic_tables import IS_UNFINISHED, CallRow, EventRow
-from flowctl.state.records.retention import awaits_dropped_steps
+from flowctl.state.db.traffic_tables import IS_UNFINISHED, CallRow, EventRow, QueuedCallRow
+from flowctl.state.records.retention import awaits_dropped_steps, is_retry_event
 
 _WITHOUT_RESULT = (CallStatus.FAILED, CallStatus.CANCELLED)
 
@@ -62,7 +63,7 @@ class _Work(NamedTuple):
 
     run_id: RunId
     calls: Sequence[CallId]
-    """The calls of the keys; the arguments of one call may have one each."""
+    """The calls of the keys (each argument may have one), or one call with its failed retries."""
     is_whole_run: bool
 
 
@@ -113,7 +114,7 @@ class RestartedKeys(Repository):
         works: list[_Work] = []
         for run_id, statuses in by_run.items():
             if CallId(run_id) not in statuses:
-                works += [_Work(run_id, [id_], False) for id_ in self._without_result(statuses)]
+                works += self._unsuccessful_sends(run_id, statuses)
             elif self._has_run_failed(states[run_id], statuses):
                 works.append(_Work(run_id, list(statuses), True))
         return works
@@ -125,21 +126,34 @@ class RestartedKeys(Repository):
         by_call = replay_runs(self.database, ids)
         return sorted({CallId(run_id) for run_ids in by_call.values() for run_id in run_ids})
 
-    def _without_result(self, statuses: Mapping[CallId, CallStatus]) -> list[CallId]:
-        ended = [id_ for id_, status in statuses.items() if status in _WITHOUT_RESULT]
-        return [id_ for id_ in ended if not self._is_retried(id_)]
+    def _unsuccessful_sends(
+        self, run_id: RunId, statuses: Mapping[CallId, CallStatus]
+    ) -> Iterator[_Work]:
+        """Yield the calls that have ended without a result, if all their retries have, too."""
+        for call_id in _without_result(statuses):
+            retries = self._retries(run_id, call_id)
+            works = self._unsuccessful(sorted(retries)) if retries else []
+            failed = [id_ for work in works for id_ in work.calls]
+            if retries.issubset(failed):
+                yield _Work(run_id, [call_id, *failed], False)
 
-    def _is_retried(self, call_id: CallId) -> bool:
-        """Return whether a new call of the same run has taken the place of a failed one."""
-        is_retry = EventRow.action == "sent again", EventRow.note.startswith(AS_NEW_CALL)
-        where = EventRow.object == call_id, *is_retry
-        return bool(select(self.database, [EventRow.object], *where, limit=1))
+    def _retries(self, run_id: RunId, call_id: CallId) -> set[CallId]:
+        """Return the new calls of the same run that have taken the place of a failed one."""
+        ids = [retry_id(call_id), repeat_id(call_id)]
+        is_queued = QueuedCallRow.run_id == run_id, QueuedCallRow.call_id.in_(ids)
+        # In this order: a record replaces the queued row, and the event follows the send.
+        rows = [
+            *select(self.database, [QueuedCallRow.call_id], *is_queued),
+            *select(self.database, [CallRow.id], CallRow.id.in_(ids), CallRow.id != CallRow.run_id),
+            *select(self.database, [EventRow.note], EventRow.object == call_id, is_retry_event()),
+        ]
+        return {CallId(text.removeprefix(AS_NEW_CALL)) for (text,) in rows}
 
     def _has_run_failed(self, state: RunState, statuses: Mapping[CallId, CallStatus]) -> bool:
         """Return whether a run has ended without success; omitted items of a map do not count."""
         if state.status not in (RunStatus.FAILED, RunStatus.CANCELLED):
             return False
-        if self._without_result(statuses):
+        if any(not self._retries(state.id, id_) for id_ in _without_result(statuses)):
             return True
         if state.status is RunStatus.CANCELLED:
             has_lost_work = bool(state.unrecorded) or self._has_cancelled_non_step(state.id)
@@ -163,7 +177,7 @@ class RestartedKeys(Repository):
 
     def _own_failures(self, run_id: RunId) -> list[_Failure]:
         own = (failure for failure in self._failures(run_id) if not failure.needs_no_attention)
-        return [failure for failure in own if not self._is_retried(failure.id)]
+        return [failure for failure in own if not self._retries(run_id, failure.id)]
 
     def _failed_clean_ups(self, run_id: RunId) -> list[CallId]:
         return [
@@ -217,3 +231,7 @@ class RestartedKeys(Repository):
         """Return the calls whose cancellation prevents all retries; steps end with their canvas."""
         failures = self._failures(work.run_id) if work.is_whole_run else []
         return sorted({*work.calls, *(failure.id for failure in failures if not failure.position)})
+
+
+def _without_result(statuses: Mapping[CallId, CallStatus]) -> list[CallId]:
+    return [id_ for id_, status in statuses.items() if status in _WITHOUT_RESULT]

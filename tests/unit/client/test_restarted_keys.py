@@ -10,8 +10,9 @@ import pytest
 
 from flowctl import Handle, LocalFlow
 from flowctl.errors import InvalidInput, Refused
+from flowctl.model.calls.calls import Call
 from flowctl.model.ids import CallId
-from flowctl.services.calls import failed_calls, replays, retrying
+from flowctl.services.calls import failed_calls, repeat_events, repeating, replays, retrying
 from flowctl.services.queues import backlog
 from flowctl.services.records import call_changes
 from flowctl.state.store import open_store
@@ -193,6 +194,48 @@ def test_a_task_starts_a_key_again(flow: LocalFlow, task: Any, separate: bool) -
     run_plan.send("send")
     run_plan.send("send")
     end_delays(flow)
+    assert DONE == ["a"]
+    repair(flow)
+    assert DONE == ["a"]
+
+
+def fail_in_a_run(flow: LocalFlow) -> list[Call]:
+    """Let a task send a call with a key, and return its failure, which has no dead letter."""
+    PLANS["send"] = lambda: start(charge).id
+    BROKEN.add("a")
+    run_plan.send("send")
+    (failed,) = failed_calls.failures(flow._control, failed_calls.Choice())
+    backlog.forget_letter(flow._control, "tenants.tasks.charge.dead", failed.id, 1)
+    return [failed]
+
+
+@pytest.mark.parametrize("once", [False, True])
+@pytest.mark.parametrize("is_sent", [False, True])
+def test_a_key_of_a_task_does_not_start_beside_a_retry(
+    flow: LocalFlow, monkeypatch: pytest.MonkeyPatch, is_sent: bool, once: bool
+) -> None:
+    failed = fail_in_a_run(flow)
+    BROKEN.clear()
+    module, name = (repeat_events, "record_retry_as_new_call") if is_sent else (repeating, "send")
+    step = getattr(module, name)
+
+    def restart_first(*arguments: Any) -> None:
+        flow.advance("1s")
+        run_plan.send("send")
+        step(*arguments)
+
+    monkeypatch.setattr(module, name, restart_first)
+    retrying.retry(flow._control, failed, once=once)
+    flow.advance("1m")
+    run_plan.send("send")
+    assert DONE == ["a"]
+
+
+def test_a_key_of_a_task_starts_again_after_its_retry_has_failed(flow: LocalFlow) -> None:
+    retrying.retry(flow._control, fail_in_a_run(flow))
+    flow.advance("1m")
+    BROKEN.clear()
+    run_plan.send("send")
     assert DONE == ["a"]
     repair(flow)
     assert DONE == ["a"]
