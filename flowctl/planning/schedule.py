@@ -178,6 +178,11 @@ def _cron(schedule: Schedule, start: datetime, *, reverse: bool = False) -> Iter
     except CronSimError as error:
         raise InvalidInput(f'cron "{schedule.cron}": {error}') from error
     search.day_and |= needs_both_days(schedule.cron)
+    if not any(field.startswith("*") for field in search.parts[1:3]):
+        # A fixed minute and hour. With six fields, cronsim would skip or repeat that time when
+        # the clocks change.
+        search.fixup_tz = start.tzinfo
+        search.dt = search.dt.replace(tzinfo=None)
     times: Iterator[datetime] = search
     return times
 

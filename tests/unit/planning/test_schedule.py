@@ -58,6 +58,15 @@ def test_a_time_in_the_autumn_fold_is_due_once():
     assert dues == [at("2026-10-25T02:30+02:00"), at("2026-10-26T02:30+01:00")]
 
 
+@pytest.mark.parametrize("due", ["2026-03-29T03:00:15+02:00", "2026-10-25T02:30:15+02:00"])
+def test_a_fixed_time_with_seconds_is_due_once_when_the_clocks_change(due):
+    daily = cron("15 30 2 * * *", timezone="Europe/Berlin")
+    evening = at(due) - timedelta(hours=6)
+    assert walk(daily, evening, 1) == [at(due)]
+    for delay in (0, 1, 7200):
+        assert times_to_fire(daily, evening, at(due) + timedelta(seconds=delay)) == [at(due)]
+
+
 def test_second_pass_of_the_autumn_fold_does_not_repeat():
     daily = cron("30 2 * * *", timezone="Europe/Berlin")
     second_pass = at("2026-10-25T02:10+01:00")
