@@ -324,6 +324,7 @@ def find_tagged(
     """
     traffic = control.store.traffic
     successors = tagged_calls.later_calls(call_descent.links(control, traced))
+    recorded = {call.id for call in traced}
     by_term = []
     for term, with_key in keyed_calls.items():
         ids = [CallId(id_) for tag, id_ in receivers if tagged_calls.matches(tag, term)]
@@ -332,7 +333,7 @@ def find_tagged(
             return None
         # A function gives its tag to the first ID of a key, which may have been used again.
         latest = traffic.keys.present(traced[0].network, ids).values() if traced else ids
-        receiving = {id_ for id_ in latest if id_ in ids or id_ in {call.id for call in traced}}
+        receiving = ({*ids} & {*latest}) | ({*ids, *latest} & recorded)
         by_term.append(tagged_calls.reachable({*receiving, *with_key}, successors))
     return frozenset(set.intersection(*by_term))
 

@@ -28,6 +28,7 @@ from flowctl.model.states import CallStatus
 from flowctl.planning import tagged_calls
 from flowctl.portable.tasks.runs import DeletedCalls
 from flowctl.services import change_log
+from flowctl.services.calls import retry_checks
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
@@ -175,7 +176,7 @@ def _own_calls(
 def _awaits_repair(control: Control, calls: Sequence[Call]) -> bool:
     """Return whether the rest of a run may wait for the retry of one of these calls."""
     retries = control.store.traffic.retries
-    failed = retries.find_pending(own_failures(calls))
+    failed, _ = retry_checks.by_dropped_retry(control, retries.find_pending(own_failures(calls)))
     return len(failed) > len(retries.find_omitted(failed))
 
 
@@ -217,8 +218,9 @@ def _warn_of_schedules(control: Control, selector: Selector) -> None:
 def _delete_work(control: Control, selector: Selector, work: EndedWork) -> int:
     traffic = control.store.traffic
     failed = [call for call in work.calls if call.status is CallStatus.FAILED]
-    if work.is_whole_run:  # a shared run has no dead letter of these calls
-        removed_failures.cancel(control, [call for call in failed if not call.is_caught])
+    if not work.is_whole_run:  # its other failures have no dead letters
+        _, failed = retry_checks.by_dropped_retry(control, failed)
+    removed_failures.cancel(control, [call for call in failed if not call.is_caught])
     if any(call.status is not CallStatus.FINISHED for call in work.calls):
         # Workers still drop the cancelled IDs, so a later send with a key needs another one.
         present = renamed_queues.present_sockets(control, work.calls)

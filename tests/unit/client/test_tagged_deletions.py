@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from base64 import b64encode
+from typing import Any
 
 import pytest
 
@@ -107,6 +108,24 @@ def test_the_key_of_a_deleted_run_starts_again(flow: LocalFlow) -> None:
     app.cancel_runs(TAG)
     assert not app.delete_calls(TAG).open_runs
     assert bill.options(key="k").call(GONE) == composition.call(key="k") == GONE
+
+
+@on_sqlite
+@pytest.mark.parametrize("is_shared", [False, True])
+@pytest.mark.parametrize("task", [notify, bill])
+def test_the_former_calls_of_a_restarted_key_are_deleted(
+    flow: LocalFlow, task: Any, is_shared: bool
+) -> None:
+    PLANS["send"] = lambda: task.options(key="k", restart_failed=True).send(GONE).id
+    send = (lambda: run_plan.send("send")) if is_shared else PLANS["send"]
+    BROKEN.add(GONE)
+    send()
+    send()
+    BROKEN.clear()
+    send()
+    end_delays(flow)
+    assert not app.delete_calls(TAG).open_runs
+    assert places_with(flow, GONE) == ({"event", "run_tag"} if is_shared else {"event"})
 
 
 @on_sqlite
