@@ -151,5 +151,7 @@ def test_a_run_time_schedule_is_paused_by_its_key(busy: Home) -> None:
         await screen.press("P")
         await screen.until_shows("the schedule of parse.tick:acme/daily is paused")
         assert row(busy, "parse.tick").next
+        await screen.press("e")
+        await screen.until_shows("flowctl schedule set shop/parse.tick:acme/daily")
 
     busy.play(play, size=(160, 24))

@@ -6,6 +6,7 @@ the object in the meantime.
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -14,6 +15,7 @@ from msgspec import structs
 from flowctl.errors import Conflict, InvalidInput, Problem, RecipeError, Refused
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.flow import NetworkSpec
+from flowctl.services.calls import schedules
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
 from flowctl.services.editing.editor import save_rejected
@@ -101,6 +103,9 @@ def network_and_processor_of(control: Control, kind: str, address: str) -> tuple
     if kind == "processor":
         processor = processors.find(control, address)
         return processor.network, processor.name
+    if kind == "schedule" and schedules.has_key(address):
+        remedy = f"flowctl schedule set {shlex.quote(address)}"
+        raise InvalidInput("a run-time schedule has no recipe to edit", remedy=remedy)
     if kind in ("socket", "schedule"):
         socket = sockets.find(control, address)
         return socket.network, socket.processor

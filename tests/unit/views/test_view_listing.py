@@ -15,7 +15,7 @@ from flowctl.output.render.basics.listing import (
     widths,
 )
 from flowctl.output.render.basics.table import Column, Table
-from flowctl.output.render.basics.tones import Tone
+from flowctl.output.render.basics.tones import Tone, tone_in
 
 COLUMNS = (
     Column("NAME", key="name"), Column("NETWORK", key="network"), Column("CPUS", right=True, key="cpus"),
@@ -141,3 +141,12 @@ def test_column_appears_once_a_visible_row_has_a_value() -> None:
     natural = {"ID": 4, "FAILURE": 10}
     assert [slot.index for slot in fit(whole, natural, 12, shown=rows[600:601])] == [1]
     assert [slot.index for slot in fit(whole, natural, 12)] == [0]
+
+
+def test_a_stranded_schedule_is_a_fault():
+    assert Row("k", "k", "", (), (), {"status": "stranded"}).is_fault
+
+
+def test_the_reason_of_a_wait_does_not_look_like_an_error():
+    assert tone_in("reason", {"reason": "event", "awaited": "an event"}) is Tone.WARN
+    assert tone_in("reason", {"reason": "no module"}) is Tone.BAD

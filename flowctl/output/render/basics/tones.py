@@ -51,7 +51,7 @@ STATUS_TONES: dict[str, Tone] = {
     ),
     **dict.fromkeys(("paused", "suspect", "waiting", "received", "cancelled", "warn"), Tone.WARN),
     **dict.fromkeys(("approval", "join", "held", "undecided", "withdrawn", "partial"), Tone.WARN),
-    "event": Tone.WARN,
+    **dict.fromkeys(("event", "stranded"), Tone.WARN),
     **dict.fromkeys(("overdue", "missed", "lagging", "bottleneck", "limited"), Tone.WARN),
     **dict.fromkeys(("failing", "stalled", "silent"), Tone.BAD),
     **dict.fromkeys(("error", "failed", "fail", "lost", "unreachable", "dead letter"), Tone.BAD),
@@ -103,6 +103,8 @@ def tone_in(key: str, document: Mapping[str, Any]) -> Tone:
         return tone_of("verdict", document["verdict"])
     if key in ("ready", "waiting", "note") and value and document.get("role") == "dead":
         return Tone.BAD
+    if key == "reason" and "awaited" in document:  # the kind of a wait, which is no error
+        return tone_of("status", value)
     if key == "waiting" and isinstance(value, int) and value:
         return Tone.WAITING
     return tone_of(key, value)
