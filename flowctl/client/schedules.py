@@ -55,9 +55,14 @@ class ScheduleClient:
     def find(self, key: str | None, tags: object) -> list[ScheduleSummary]:
         """Return the selected schedules."""
         with self._opening() as (control, network, socket):
-            found = keyed_schedules.find(control, _filter(network, socket, key, tags))
+            selected = keyed_schedules.find(control, _filter(network, socket, key, tags))
+            sockets = [socket] if socket else control.store.flows.sockets(network)
             now = control.clock.now()
-        return [self._summary(stored, now) for stored in found]
+        queues = {present.queue for present in sockets}
+        return [
+            self._summary(stored, now, is_stranded=stored.socket not in queues)
+            for stored in selected
+        ]
 
     def pause(self, key: str | None, tags: object) -> int:
         """Pause the selected schedules."""
@@ -80,11 +85,13 @@ class ScheduleClient:
                 raise InvalidInput("no schedule is selected: give a key or tags")
             return change(control, only)
 
-    def _summary(self, stored: StoredSchedule, now: datetime) -> ScheduleSummary:
+    def _summary(
+        self, stored: StoredSchedule, now: datetime, *, is_stranded: bool = False
+    ) -> ScheduleSummary:
         schedule = stored.schedule
         socket = socket_of(stored.socket)
         due = None
-        if not schedule.paused:
+        if not (schedule.paused or is_stranded):
             due = next_due(schedule, stored.handled_until, since=max(stored.handled_until, now))
         return ScheduleSummary(
             task=short_name_of(socket),

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 
 import pytest
 
+from flowctl import App
 from flowctl.base.config.settings import load
+from flowctl.client.schedules import ScheduleClient
 from flowctl.errors import Denied
 from flowctl.model.cluster.access import Role
 from flowctl.model.networks.schedule import Schedule
@@ -62,6 +64,8 @@ def test_a_caller_manages_only_the_schedules_of_its_tasks(team: Team, acting) ->
         with pytest.raises(Denied):
             keyed_schedules.save(control, other, NEW)
         assert [found.socket for found in keyed_schedules.find(control, OF_TENANT)] == [own.queue]
+        client = ScheduleClient(App("shop"), lambda: nullcontext((control, "shop", None)))
+        assert client.find(None, ())[0].next_at
         assert keyed_schedules.pause(control, OF_TENANT, paused=True) == 1
         assert keyed_schedules.delete(control, OF_TENANT) == 1
     assert team.sql(OWNER, "SELECT socket, paused FROM schedule") == [(other.queue, False)]

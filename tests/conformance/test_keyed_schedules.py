@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import json
 from collections.abc import Iterator
+from contextlib import nullcontext
 from datetime import timedelta
 from pathlib import Path
 from unittest.mock import Mock
@@ -13,7 +14,9 @@ from zoneinfo import ZoneInfoNotFoundError
 import pytest
 from msgspec.structs import replace
 
+from flowctl import App
 from flowctl.base.config.settings import load
+from flowctl.client.schedules import ScheduleClient
 from flowctl.errors import NotFound, Refused
 from flowctl.features.backup.services import backups
 from flowctl.features.monitoring.jobs.alerts import AlertMonitor
@@ -336,6 +339,8 @@ def test_a_removed_task_strands_its_schedules_until_it_returns(control) -> None:
     stores.apply(control.store, shop("other"))
     assert fire(control, cron, 60) == 0
     assert [row.status for row in schedules.list_schedules(control)] == ["stranded"]
+    client = ScheduleClient(App("shop"), lambda: nullcontext((control, "shop", None)))
+    assert [summary.next_at for summary in client.find(None, ())] == [None]
     assert len(list(keyed_schedule_checks.stranded(control, ""))) == 1
     stores.apply(control.store, shop("other", "report"))
     assert fire(control, cron) == 1

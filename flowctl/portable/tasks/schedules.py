@@ -43,7 +43,7 @@ class ScheduleSummary:
     overlap: str
     paused: bool
     next_at: datetime | None
-    """The next due time, in the time zone of the schedule; None if it is paused or has ended."""
+    """The next due time, in the schedule's time zone; None if it is paused, stranded or over."""
 
 
 class UnsavedSchedule(Generic[P]):
