@@ -56,9 +56,8 @@ class ScheduleClient:
         """Return the selected schedules."""
         with self._opening() as (control, network, socket):
             selected = keyed_schedules.find(control, _filter(network, socket, key, tags))
-            sockets = [socket] if socket else control.store.flows.sockets(network)
+            queues = {socket.queue} if socket else keyed_schedules.present_queues(control, network)
             now = control.clock.now()
-        queues = {present.queue for present in sockets}
         return [
             self._summary(stored, now, is_stranded=stored.socket not in queues)
             for stored in selected
@@ -80,10 +79,10 @@ class ScheduleClient:
         self, change: Callable[[Control, ScheduleFilter], int], key: str | None, tags: object
     ) -> int:
         with self._opening() as (control, network, socket):
-            only = _filter(network, socket, key, tags)
-            if not (only.key or only.tags):
+            schedule_filter = _filter(network, socket, key, tags)
+            if not (schedule_filter.key or schedule_filter.tags):
                 raise InvalidInput("no schedule is selected: give a key or tags")
-            return change(control, only)
+            return change(control, schedule_filter)
 
     def _summary(
         self, stored: StoredSchedule, now: datetime, *, is_stranded: bool = False

@@ -50,7 +50,7 @@ class StoredSchedule(Struct, frozen=True, kw_only=True):
         return f"{network_of(self.socket)}/{self.name}"
 
     @property
-    def only(self) -> ScheduleFilter:
+    def schedule_filter(self) -> ScheduleFilter:
         """The filter that selects this run-time schedule."""
         return ScheduleFilter(socket=self.socket, key=self.key)
 

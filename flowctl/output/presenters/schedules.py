@@ -31,26 +31,26 @@ def _table(control: Control, rows: Sequence[ScheduleRow]) -> Table:
 
 
 def _list_schedules(control: Control, selection: Selection) -> Table:
-    only = _filter(control, selection)
-    found = schedules.list_schedules(control, only, selection.page)
-    table = _table(control, found)
-    shown = sum(bool(row.key) for row in found)
+    schedule_filter = _filter(control, selection)
+    rows = schedules.list_schedules(control, schedule_filter, selection.page)
+    table = _table(control, rows)
+    shown = sum(bool(row.key) for row in rows)
     if selection.page == 1 and shown < schedules.PAGE_SIZE:
         return table
     footer = (
-        f"{shown} of {keyed_schedules.count(control, only):,} run-time schedules; "
+        f"{shown} of {keyed_schedules.count(control, schedule_filter):,} run-time schedules; "
         "for others: flowctl ls schedules --task, --tag or --page"
     )
     return replace(table, footer=footer)
 
 
 def _all_schedules(control: Control, selection: Selection) -> Iterator[Table]:
-    only = _filter(control, selection)
+    schedule_filter = _filter(control, selection)
     for page in count(1):
-        found = schedules.list_schedules(control, only, page, _WHOLE_PAGE_SIZE)
-        if page > 1 and not found:
+        rows = schedules.list_schedules(control, schedule_filter, page, _WHOLE_PAGE_SIZE)
+        if page > 1 and not rows:
             return
-        yield _table(control, found)
+        yield _table(control, rows)
 
 
 def _describe_schedule(control: Control, name: str) -> Sheet:

@@ -71,30 +71,30 @@ def save(
 
 
 def find(
-    control: Control, only: ScheduleFilter, limit: int | None = None, offset: int = 0
+    control: Control, schedule_filter: ScheduleFilter, limit: int | None = None, offset: int = 0
 ) -> list[StoredSchedule]:
     """Return schedules by socket and key; `payload` is empty if the account may not read it."""
     try:
-        return control.store.schedules.find(only, limit, offset)
+        return control.store.schedules.find(schedule_filter, limit, offset)
     except StateDenied:
-        return control.store.schedules.find(only, limit, offset, with_payload=False)
+        return control.store.schedules.find(schedule_filter, limit, offset, with_payload=False)
 
 
-def count(control: Control, only: ScheduleFilter) -> int:
+def count(control: Control, schedule_filter: ScheduleFilter) -> int:
     """Return the number of schedules."""
-    return control.store.schedules.count(only)
+    return control.store.schedules.count(schedule_filter)
 
 
-def pause(control: Control, only: ScheduleFilter, *, paused: bool) -> int:
+def pause(control: Control, schedule_filter: ScheduleFilter, *, paused: bool) -> int:
     """Pause or resume schedules of one network, and return how many match."""
-    _may_change(control, only)
-    return control.store.schedules.pause(only, paused=paused)
+    _may_change(control, schedule_filter)
+    return control.store.schedules.pause(schedule_filter, paused=paused)
 
 
-def delete(control: Control, only: ScheduleFilter) -> int:
+def delete(control: Control, schedule_filter: ScheduleFilter) -> int:
     """Delete schedules of one network, and return their number."""
-    _may_change(control, only)
-    return control.store.schedules.delete(only)
+    _may_change(control, schedule_filter)
+    return control.store.schedules.delete(schedule_filter)
 
 
 def require_table(control: Control) -> None:
@@ -112,6 +112,11 @@ def present_network(control: Control, name: str) -> str:
     """Return the name that a network has now; raises `NotFound`."""
     prefix = control.store.renaming.history().present(queue_prefix(name))
     return control.store.flows.network(name_in_prefix(prefix)).name
+
+
+def present_queues(control: Control, network: str) -> set[QueueName]:
+    """Return the queues of the sockets of a network; the schedules of others are stranded."""
+    return {socket.queue for socket in control.store.flows.sockets(network)}
 
 
 def check_key(key: object) -> None:
@@ -141,13 +146,13 @@ def payload_text(payload: Payload) -> str:
     return payload.body.decode()
 
 
-def _may_change(control: Control, only: ScheduleFilter) -> None:
-    if only.socket:
-        queue = QueueName(only.socket)
+def _may_change(control: Control, schedule_filter: ScheduleFilter) -> None:
+    if schedule_filter.socket:
+        queue = QueueName(schedule_filter.socket)
         control.may_send(network_of(queue), socket_of(queue))
         return
     try:
-        control.may_write(Right.SEND, only.network)
+        control.may_write(Right.SEND, schedule_filter.network)
     except Denied:
         # The database shows a caller only the schedules of the sockets that it may call.
         control.refuse_readonly()
@@ -189,9 +194,9 @@ def _with_offset(schedule: Schedule) -> str:
         ) from None
 
 
-def _refuse_ended(control: Control, only: ScheduleFilter, schedule: Schedule) -> None:
+def _refuse_ended(control: Control, schedule_filter: ScheduleFilter, schedule: Schedule) -> None:
     """Refuse a schedule without a future due time, unless it is only saved again."""
-    present = control.store.schedules.find(only, with_payload=False)
+    present = control.store.schedules.find(schedule_filter, with_payload=False)
     if not (schedule.at and present and present[0].schedule.at == schedule.at):
         times = f"{schedule.at} has passed" if schedule.at else f'"{schedule.cron}" is never due'
         raise InvalidInput(f"{times}: the task would never be called")

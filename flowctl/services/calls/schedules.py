@@ -51,13 +51,13 @@ _ALL = ScheduleFilter()
 
 
 def list_schedules(
-    control: Control, only: ScheduleFilter = _ALL, page: int = 1, size: int = PAGE_SIZE
+    control: Control, schedule_filter: ScheduleFilter = _ALL, page: int = 1, size: int = PAGE_SIZE
 ) -> list[ScheduleRow]:
     """Return a page of run-time schedules; the first page begins with the declared schedules."""
-    has_declared = page == 1 and not only.tags
-    declared = schedule_list.declared(control, only.network) if has_declared else []
-    chosen = [stored for stored in declared if only.socket in ("", stored.socket)]
-    keyed = keyed_schedules.find(control, only, size, (page - 1) * size)
+    has_declared = page == 1 and not schedule_filter.tags
+    declared = schedule_list.declared(control, schedule_filter.network) if has_declared else []
+    chosen = [stored for stored in declared if schedule_filter.socket in ("", stored.socket)]
+    keyed = keyed_schedules.find(control, schedule_filter, size, (page - 1) * size)
     return schedule_list.rows_of(control, [*chosen, *keyed])
 
 
@@ -84,10 +84,10 @@ def select_keyed(control: Control, address: str) -> ScheduleFilter:
     if key != ALL_KEYS:
         keyed_schedules.check_key(key)
     queue = _queue_of(control, task)
-    only = ScheduleFilter(socket=queue, key="" if key == ALL_KEYS else key)
-    if not control.store.schedules.find(only, 1, with_payload=False):
+    schedule_filter = ScheduleFilter(socket=queue, key="" if key == ALL_KEYS else key)
+    if not control.store.schedules.find(schedule_filter, 1, with_payload=False):
         raise NotFound("schedule", address, remedy="flowctl ls schedules")
-    return only
+    return schedule_filter
 
 
 def _queue_of(control: Control, task: str) -> QueueName:
@@ -113,10 +113,10 @@ def find_keyed(control: Control, address: str) -> StoredSchedule:
         NotFound: there is none.
         InvalidInput: the key is `*`.
     """
-    only = select_keyed(control, address)
-    if not only.key:
+    schedule_filter = select_keyed(control, address)
+    if not schedule_filter.key:
         raise InvalidInput(f"this needs one schedule, not {address}", remedy="give its key")
-    for stored in keyed_schedules.find(control, only):
+    for stored in keyed_schedules.find(control, schedule_filter):
         return stored
     raise NotFound("schedule", address)
 
@@ -188,17 +188,19 @@ def _replace_keyed(control: Control, socket: Socket, old: StoredSchedule, new: S
         keyed_schedules.save(control, socket, keyed, keeps_pause=True)
         return 1
 
-    _record(control, "set", old.only, save)
+    _record(control, "set", old.schedule_filter, save)
 
 
-def _record(control: Control, verb: str, only: ScheduleFilter, change: Callable[[], int]) -> int:
+def _record(
+    control: Control, verb: str, schedule_filter: ScheduleFilter, change: Callable[[], int]
+) -> int:
     """Change run-time schedules with an entry in the history, and return their number.
 
     The change cannot be undone. Without its entry, `undo` would revert the change before it.
     """
-    queue = QueueName(only.socket)
+    queue = QueueName(schedule_filter.socket)
     socket = socket_of(queue)
-    name = f"{socket}:{only.key or ALL_KEYS}"
+    name = f"{socket}:{schedule_filter.key or ALL_KEYS}"
     command = f"flowctl schedule {verb} {shlex.quote(name)}"
 
     def work() -> tuple[int, Entry]:
@@ -269,15 +271,22 @@ def pause(control: Control, address: str, *, paused: bool = True) -> ScheduleRow
 
 def pause_keyed(control: Control, address: str, *, paused: bool) -> int:
     """Pause or resume the run-time schedules `TASK:KEY` or `TASK:*`, and return their number."""
-    only = select_keyed(control, address)
+    schedule_filter = select_keyed(control, address)
     verb = "pause" if paused else "resume"
-    return _record(control, verb, only, lambda: keyed_schedules.pause(control, only, paused=paused))
+    return _record(
+        control,
+        verb,
+        schedule_filter,
+        lambda: keyed_schedules.pause(control, schedule_filter, paused=paused),
+    )
 
 
 def delete_keyed(control: Control, address: str) -> int:
     """Delete the run-time schedules `TASK:KEY` or `TASK:*`, and return their number."""
-    only = select_keyed(control, address)
-    return _record(control, "rm", only, lambda: keyed_schedules.delete(control, only))
+    schedule_filter = select_keyed(control, address)
+    return _record(
+        control, "rm", schedule_filter, lambda: keyed_schedules.delete(control, schedule_filter)
+    )
 
 
 def fire(control: Control, address: str) -> CallId:

@@ -15,7 +15,6 @@ from msgspec import structs
 from flowctl.errors import Conflict, InvalidInput, Problem, RecipeError, Refused
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.flow import NetworkSpec
-from flowctl.services.calls import schedules
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
 from flowctl.services.editing.editor import save_rejected
@@ -103,9 +102,9 @@ def network_and_processor_of(control: Control, kind: str, address: str) -> tuple
     if kind == "processor":
         processor = processors.find(control, address)
         return processor.network, processor.name
-    if kind == "schedule" and schedules.has_key(address):
+    if kind == "schedule" and ":" in address:  # TASK:KEY
         remedy = f"flowctl schedule set {shlex.quote(address)}"
-        raise InvalidInput("a run-time schedule has no recipe to edit", remedy=remedy)
+        raise InvalidInput("this schedule has no recipe to edit", remedy=remedy)
     if kind in ("socket", "schedule"):
         socket = sockets.find(control, address)
         return socket.network, socket.processor

@@ -207,8 +207,8 @@ def carry_out(control: Control, deletion: TaggedDeletion) -> DeletedCalls:
 
 
 def _warn_of_schedules(control: Control, selector: Selector) -> None:
-    only = ScheduleFilter(network=scope(control), tags=selector)
-    if count := control.store.schedules.count(only):
+    schedule_filter = ScheduleFilter(network=scope(control), tags=selector)
+    if count := control.store.schedules.count(schedule_filter):
         send_warnings.warn(
             f"the deletion leaves {plural(count, 'run-time schedule')} with these tags, whose"
             " arguments stay stored and start new runs; see `flowctl ls schedules --tag`"

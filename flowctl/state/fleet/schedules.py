@@ -75,36 +75,36 @@ class Schedules(Repository):
         return new
 
     @writing
-    def pause(self, only: ScheduleFilter, *, paused: bool) -> int:
+    def pause(self, schedule_filter: ScheduleFilter, *, paused: bool) -> int:
         """Pause or resume run-time schedules; return how many match, changed or not."""
         now = self.database.clock.now()
         later = Case(None, [(Row.handled_until < now, micros(now))], Row.handled_until)
-        changed = [*_conditions(only), Row.paused != paused]
+        changed = [*_conditions(schedule_filter), Row.paused != paused]
         times = {"timed_at": now, "check_at": now, "handled_until": later}
         update(self.database, Row, changed, paused=paused, is_held=False, **times)
-        return self.count(only)
+        return self.count(schedule_filter)
 
     @writing
-    def delete(self, only: ScheduleFilter) -> int:
+    def delete(self, schedule_filter: ScheduleFilter) -> int:
         """Delete run-time schedules with their due times, and return their number."""
-        return delete_schedules(self.database, *_conditions(only))
+        return delete_schedules(self.database, *_conditions(schedule_filter))
 
     @reading
-    def count(self, only: ScheduleFilter) -> int:
+    def count(self, schedule_filter: ScheduleFilter) -> int:
         """Return the number of run-time schedules."""
-        return count(self.database, Row, *_conditions(only))
+        return count(self.database, Row, *_conditions(schedule_filter))
 
     @reading
     def find(
         self,
-        only: ScheduleFilter,
+        schedule_filter: ScheduleFilter,
         limit: int | None = None,
         offset: int = 0,
         *,
         with_payload: bool = True,
     ) -> list[StoredSchedule]:
         """Return run-time schedules, sorted by socket and key."""
-        where = _conditions(only)
+        where = _conditions(schedule_filter)
         return self._load(*where, limit=limit, offset=offset, with_payload=with_payload)
 
     @reading
@@ -125,11 +125,11 @@ class Schedules(Repository):
         """Return the schedules that have these values of `fire_name`, by that name."""
         ids = [id_in(name) for name in fire_names if id_in(name)]
         sockets = [name for name in fire_names if not id_in(name)]
-        found = self.with_ids(ids, with_payload=with_payload)
+        schedules = self.with_ids(ids, with_payload=with_payload)
         if sockets:
             is_named = among(self.database, Row.socket, sockets)
-            found += self._load(_IS_DECLARED, is_named, with_payload=with_payload)
-        return {stored.fire_name: stored for stored in found}
+            schedules += self._load(_IS_DECLARED, is_named, with_payload=with_payload)
+        return {stored.fire_name: stored for stored in schedules}
 
     @reading
     def with_ids(self, ids: Collection[str], *, with_payload: bool = True) -> list[StoredSchedule]:
@@ -303,12 +303,12 @@ def _is_unchanged(read: StoredSchedule, present: StoredSchedule | None) -> bool:
     )
 
 
-def _conditions(only: ScheduleFilter) -> list[Any]:
-    where = [_HAS_KEY, *within(Row, socket=only.socket, key=only.key)]
-    if only.network:
-        prefix = queue_prefix(only.network)
+def _conditions(schedule_filter: ScheduleFilter) -> list[Any]:
+    where = [_HAS_KEY, *within(Row, socket=schedule_filter.socket, key=schedule_filter.key)]
+    if schedule_filter.network:
+        prefix = queue_prefix(schedule_filter.network)
         where += [Row.socket >= prefix, Row.socket < prefix_end(prefix)]
-    for tag in only.tags:
+    for tag in schedule_filter.tags:
         text = f"\n{tag}\n" if "=" in tag else f"={tag}\n"
         where.append(fn.REPLACE(Row.tags, text, "") != Row.tags)  # LIKE ignores case in SQLite
     return where

@@ -118,6 +118,6 @@ def _with_schedules(
             last.setdefault((event.network, event.object), event)
     for event in islice(last.values(), _MOST_CHECKED):
         socket, _, key = event.object.partition(":")
-        only = ScheduleFilter(socket=named_queue(event.network, socket), key=key)
-        for stored in control.store.schedules.find(only, with_payload=False):
+        schedule_filter = ScheduleFilter(socket=named_queue(event.network, socket), key=key)
+        for stored in control.store.schedules.find(schedule_filter, with_payload=False):
             yield event, stored
