@@ -44,7 +44,9 @@ from orders import *
 from web import api
 
 def until(condition):
+    deadline = time.monotonic() + 120
     while not (value := condition()):
+        assert time.monotonic() < deadline, "timed out"
         time.sleep(0.1)
     return value
 

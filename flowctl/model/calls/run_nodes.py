@@ -28,17 +28,15 @@ from flowctl.model.states import CallStatus
 
 PAGE = 40
 """The children of a node that are read and shown at once."""
-OPEN_STATUSES = (
+LONG_WAITS = (
     RunStatus.APPROVAL,
     RunStatus.RETRYING,
     RunStatus.EVENT,
     RunStatus.KEPT,
     RunStatus.HELD,
     RunStatus.DELAYED,
-    RunStatus.RUNNING,
-    RunStatus.QUEUED,
-    RunStatus.JOIN,
 )
+OPEN_STATUSES = (*LONG_WAITS, RunStatus.RUNNING, RunStatus.QUEUED, RunStatus.JOIN)
 """In the order in which they explain why something has not ended: long waits first."""
 
 Tally = Counter[tuple[str, CallStatus]]

@@ -10,7 +10,7 @@ from flowctl.model.addresses import address_prefix
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import POLL
 from flowctl.model.calls.run_folding import is_mixed
-from flowctl.model.calls.run_nodes import NodeKind, Progress, RunNode, TracedRun
+from flowctl.model.calls.run_nodes import LONG_WAITS, NodeKind, Progress, RunNode, TracedRun
 from flowctl.model.calls.run_periods import repair_of
 from flowctl.model.calls.run_trees import RETRIED
 from flowctl.model.calls.runs import RunStatus
@@ -21,15 +21,6 @@ from flowctl.output.render.calls.part_names import part_names
 
 _MOST_STEPS = 5
 """Of a chain in a label."""
-_WAITS = (
-    RunStatus.APPROVAL,
-    RunStatus.RETRYING,
-    RunStatus.EVENT,
-    RunStatus.KEPT,
-    RunStatus.HELD,
-    RunStatus.DELAYED,
-)
-"""A list counts the parts with these statuses."""
 
 
 class RunWords:
@@ -199,7 +190,7 @@ def _progress(node: RunNode, progress: Progress) -> Iterator[Span]:
         yield Span(f", {cancelled:,} cancelled", Tone.WARN)
     statuses = Counter(part.status for part in node.children)
     at_least = "+" if node.missing else ""
-    for status in _WAITS:
+    for status in LONG_WAITS:
         if number := statuses[status]:
             is_plural = status in (RunStatus.APPROVAL, RunStatus.EVENT) and number > 1
             yield Span(f", {number:,}{at_least} {status}{'s' if is_plural else ''}", Tone.WARN)
