@@ -7,7 +7,6 @@ that receive its outcome. These may be in an outer canvas.
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 
 from flowctl.model.addresses import SocketReference, resolve_reference
@@ -30,6 +29,7 @@ from flowctl.model.ids import CallId
 from flowctl.planning.canvas import at, tolerant_pattern
 
 FindCanvas = Callable[[CallId], Canvas | None]
+_Calls = dict[SocketReference, int]
 _SOME_BRANCHES = 50
 """The branches that are read of a list that follows another, since each value reads them again."""
 
@@ -51,11 +51,12 @@ def of_result(call: Call, pointer: Pointer | None, find: FindCanvas) -> list[Lin
             index = position[depth]
             is_in_list = is_in_list or _is_branch(pattern, index)
             if isinstance(pattern, Guard) and index == BODY and not pattern.always:
-                links += _links(call, canvas, Counter({pattern.handler.socket: 0}), is_catch=True)
+                links += _links(call, canvas, {pattern.handler.socket: 0}, is_catch=True)
             for node in _later_children(pattern, index):
                 if first := _first_steps(node, _SOME_BRANCHES if is_in_list else None):
                     # A value of a list is passed on once, however many steps get that list.
-                    return links + _links(call, canvas, Counter([*first]) if is_in_list else first)
+                    calls = dict.fromkeys(first, 1) if is_in_list else first
+                    return links + _links(call, canvas, calls)
     return links
 
 
@@ -67,7 +68,7 @@ def of_failure(call: Call, pointer: Pointer | None, find: FindCanvas) -> list[Li
         guard = at(canvas.program, tolerant)
         if not isinstance(guard, Guard):
             break
-        return _links(call, canvas, Counter([guard.handler.socket]), is_catch=True)
+        return _links(call, canvas, {guard.handler.socket: 1}, is_catch=True)
     return []
 
 
@@ -98,17 +99,17 @@ def _later_children(pattern: Node, index: int) -> Sequence[Node]:
     return []
 
 
-def _first_steps(node: Node, most_branches: int | None = None) -> Counter[SocketReference]:
+def _first_steps(node: Node, most_branches: int | None = None) -> _Calls:
     """Count the steps with which a node begins; none if it has its result at once."""
-    first = Counter[SocketReference]()
+    first: _Calls = {}
     _count_first_steps(node, most_branches, first)
     return first
 
 
-def _count_first_steps(node: Node, most: int | None, first: Counter[SocketReference]) -> bool:
+def _count_first_steps(node: Node, most: int | None, first: _Calls) -> bool:
     """Add the first steps of a node to `first`; return whether it has any."""
     if isinstance(node, Step):
-        first[node.socket] += 1
+        first[node.socket] = first.get(node.socket, 0) + 1
         return True
     if isinstance(node, Parallel | Funnel):
         if sum(_count_first_steps(branch, most, first) for branch in node.branches[:most]):
@@ -119,9 +120,7 @@ def _count_first_steps(node: Node, most: int | None, first: Counter[SocketRefere
     return any(_count_first_steps(child, most, first) for child in in_order)
 
 
-def _links(
-    call: Call, canvas: Canvas, steps: Counter[SocketReference], *, is_catch: bool = False
-) -> list[Link]:
+def _links(call: Call, canvas: Canvas, steps: _Calls, *, is_catch: bool = False) -> list[Link]:
     """Return the links to those of some steps that are in the network of the call."""
     links = []
     for reference, calls in steps.items():

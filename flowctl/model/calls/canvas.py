@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from datetime import datetime, timedelta
+from functools import lru_cache
 from typing import Annotated, Union
 
 from msgspec import Struct, structs
@@ -201,6 +202,7 @@ def around(path: Path) -> list[Path]:
     return [path[:depth] for depth in range(1, len(path))]
 
 
+@lru_cache(maxsize=64)  # the steps of a pattern all need its ID, as their parent
 def node_id(canvas: CallId, path: Path) -> CallId:
     """Return the call ID of a node, always the same; that of the root is the ID of the canvas."""
     return CallId(descendant_id(canvas, "canvas", canvas, path_text(path))) if path else canvas
@@ -346,7 +348,8 @@ def nodes(program: Node) -> Iterator[tuple[int, Node]]:
     while waiting:
         depth, node = waiting.pop()
         yield depth, node
-        waiting.extend((depth + 1, child) for child in reversed(children(node)))
+        if not isinstance(node, Step):
+            waiting += [(depth + 1, child) for child in reversed(children(node))]
 
 
 def name_of(node: Node) -> str:

@@ -342,7 +342,8 @@ class Canvases:
 
     def _complete_lists(self, changes: CanvasChanges) -> None:
         """Complete full lists until none leads to another."""
-        self._write_nodes(changes)
+        if changes.nodes or changes.held:
+            self._write_nodes(changes)
         while changes.arrivals:
             arrivals = changes.arrivals
             changes.arrivals = defaultdict(list)
@@ -380,9 +381,11 @@ class Canvases:
             if not canvas.has_failures:
                 canvas.has_failures = True
                 self.rows.save(canvas)
-        written = write_calls(self._database, changes.opened.values(), on_conflict)
-        self.rows.finished.update(finished_runs(changes.opened[CallId(id_)] for id_ in written))
-        self.rows.finish_calls(changes.finished, changes.now)
+        if opened := changes.opened:
+            written = write_calls(self._database, opened.values(), on_conflict)
+            self.rows.finished.update(finished_runs(opened[CallId(id_)] for id_ in written))
+        if changes.finished:
+            self.rows.finish_calls(changes.finished, changes.now)
 
     # The ends of canvases
 

@@ -131,7 +131,8 @@ class CanvasRows:
 
     def lock(self, ids: Collection[CallId]) -> dict[CallId, LockedCanvas]:
         """Lock these canvases and their outermost ones; return those that exist."""
-        trees = self.trees(id_ for id_ in ids if id_ not in self._locked)
+        unlocked = [id_ for id_ in ids if id_ not in self._locked]
+        trees = self.trees(unlocked) if unlocked else {}
         if trees and isinstance(self.database, DeferredWrites):
             self.database.assume_running(trees)
             self._locked |= {id_: LockedCanvas(tree) for id_, tree in trees.items()}
