@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import NamedTuple
 
 from tests.bench.figures import UNKNOWN, Figures, format_figure, markdown_table
@@ -55,6 +55,19 @@ LOADS = {
         Quantity("chain of 100 calls, s", "deep"),
     ),
 }
+README_SYSTEMS = SYSTEMS | {DBOS: "DBOS"}
+ONLY_IN_MANUAL = ("flows", "new process")
+"""The quantities that the README omits."""
+RETURNED_SYSTEMS = {name: README_SYSTEMS[name] for name in (OURS, EMBEDDED, CELERY_REDIS, DBOS)}
+RETURNED_LOAD = "backlog of tasks that return compositions"
+RETURNED_QUANTITIES = (
+    Quantity("chains per second", "chains", max),
+    Quantity("maps per second", "maps", max),
+    Quantity("sagas per second", "sagas", max),
+    Quantity("CPU time per function of a chain, in bare calls", "cpu of chains"),
+    Quantity("the same for a map", "cpu of maps"),
+    Quantity("the same for a saga", "cpu of sagas"),
+)
 HEAVY_SYSTEMS = {name: SYSTEMS[name] for name in (OURS, CELERY_REDIS)}
 HEAVY_LOAD = "Django and pandas: 60 tasks, 8 processes"
 HEAVY_QUANTITIES = (
@@ -85,14 +98,34 @@ FURTHER_QUANTITIES = (
 def overview(figures: Figures) -> str:
     """The table of the README: all loads, without the spread."""
     without_rounds = Figures(figures.values, figures.failures)
-    rows = _light_rows(without_rounds)
-    rows += _rows_of_load(without_rounds, "heavy", HEAVY_LOAD, HEAVY_QUANTITIES)
-    return markdown_table(rows, ["", *SYSTEMS.values()])
+    loads = [
+        *(("headline", load, quantities) for load, quantities in LOADS.items()),
+        ("compositions", RETURNED_LOAD, RETURNED_QUANTITIES),
+        ("heavy", HEAVY_LOAD, HEAVY_QUANTITIES),
+    ]
+    rows = []
+    for part, load, quantities in loads:
+        shown = [quantity for quantity in quantities if quantity.name not in ONLY_IN_MANUAL]
+        rows += _rows_of_load(without_rounds, part, load, shown, README_SYSTEMS)
+    return markdown_table(rows, ["", *README_SYSTEMS.values()])
 
 
 def headline(figures: Figures) -> str:
     """flowctl beside other task queues, with functions that do nothing."""
-    return markdown_table(_light_rows(figures), ["", *SYSTEMS.values()])
+    rows = []
+    for load, quantities in LOADS.items():
+        rows += _rows_of_load(figures, "headline", load, quantities, SYSTEMS)
+    return markdown_table(rows, ["", *SYSTEMS.values()])
+
+
+def returned_compositions(figures: Figures) -> str:
+    """flowctl beside Celery and DBOS, with tasks that return compositions."""
+    quantities = (
+        *RETURNED_QUANTITIES,
+        Quantity("CPU time of a bare call, ms", "cpu of a bare call"),
+    )
+    rows = [_row(figures, "compositions", quantity, RETURNED_SYSTEMS) for quantity in quantities]
+    return markdown_table(list(filter(None, rows)), [RETURNED_LOAD, *RETURNED_SYSTEMS.values()])
 
 
 def heavy_application(figures: Figures) -> str:
@@ -101,20 +134,12 @@ def heavy_application(figures: Figures) -> str:
     return markdown_table(list(filter(None, rows)), [HEAVY_LOAD, *HEAVY_SYSTEMS.values()])
 
 
-def _light_rows(figures: Figures) -> list[list[str]]:
-    return [
-        row
-        for load, quantities in LOADS.items()
-        for row in _rows_of_load(figures, "headline", load, quantities)
-    ]
-
-
 def _rows_of_load(
-    figures: Figures, part: str, load: str, quantities: Sequence[Quantity]
+    figures: Figures, part: str, load: str, quantities: Sequence[Quantity], systems: Collection[str]
 ) -> list[list[str]]:
     """Return a title and the measured rows below it; nothing if there are none."""
-    rows = [row for quantity in quantities if (row := _row(figures, part, quantity, SYSTEMS))]
-    return [[f"*{load}*", *[""] * len(SYSTEMS)], *rows] if rows else []
+    rows = [row for quantity in quantities if (row := _row(figures, part, quantity, systems))]
+    return [[f"*{load}*", *[""] * len(systems)], *rows] if rows else []
 
 
 def _row(figures: Figures, part: str, quantity: Quantity, systems: Iterable[str]) -> list[str]:

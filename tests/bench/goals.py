@@ -10,6 +10,7 @@ from tests.bench.figures import Figures
 from tests.bench.names import (
     CELERY,
     CELERY_REDIS,
+    DBOS,
     DRAMATIQ,
     EMBEDDED,
     GUARANTEES,
@@ -20,6 +21,7 @@ from tests.bench.names import (
 Value = Callable[[Figures], float | None]
 FLAT = 10.0
 """Percent by which memory may grow and still be called flat."""
+_RETURNED = [(name, verb) for name in (OURS, EMBEDDED) for verb in ("chains", "maps", "sagas")]
 _MILLION = "1,000,000"
 _UNUSED_EMBEDDED = f"unused-embedded/{EMBEDDED}"
 _UNUSED_SERVERS = f"unused-servers/{OURS}"
@@ -130,6 +132,18 @@ def _against_fastest_peer(what: str) -> Value:
         return min(times) / ours if times and ours else None
 
     return value
+
+
+def _against_composing_peers(figures: Figures) -> float | None:
+    """The lowest rate of returned compositions, divided by that of Celery or DBOS."""
+    inverse = _largest(
+        *(
+            ratio(f"compositions/{peer}/{verb}", f"compositions/{name}/{verb}")
+            for name, verb in _RETURNED
+            for peer in (CELERY_REDIS, DBOS)
+        )
+    )(figures)
+    return 1 / inverse if inverse else None
 
 
 def series(figures: Figures, prefix: str) -> dict[int, float]:
@@ -322,4 +336,8 @@ GOALS = (
     Goal("22a", "CPU use of an idle schedulerd with 100,000 schedules, of one core", worst(*(f"schedules/{n}/idle leader, % of a cpu" for n in (EMBEDDED, OURS))), 2, unit="%"),
     Goal("22b", "time until 10,000 schedules with the same due time have fired, if the leader is killed", worst(*(f"schedules/{n}/burst with a killed leader, s" for n in (EMBEDDED, OURS))), 60, unit="s"),
     Goal("22c", "calls that run twice in that case", worst(*(f"schedules/{n}/burst with a killed leader, calls that ran twice" for n in (EMBEDDED, OURS))), 0),
+    Goal("23a", "CPU time of a function in a returned chain, map or saga, compared with a bare call", worst(*(f"compositions/{n}/cpu of {verb}" for n, verb in _RETURNED)), 2, unit="x"),
+    Goal("23b", "such runs a second, compared with the faster of Celery and DBOS", _against_composing_peers, 5, False, unit="x"),
+    Goal("23c", "CPU time of daemons and worker for calls of 1 s to 60 tasks, compared with Celery", _against_heavy_celery("cpu"), 1, unit="x"),
+    Goal("23d", "the same for the servers", _against_heavy_celery("cpu of servers"), 1, unit="x"),
 )  # fmt: skip

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 PARTS_OF_TABLE = {
-    "main": ("headline", "heavy"),
+    "main": ("headline", "compositions", "heavy"),
     "spread": ("headline",),
     "servers": ("headline",),
     "further": ("race",),

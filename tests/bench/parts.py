@@ -14,6 +14,7 @@ from tests.bench import (
     celery_app,
     cockpit,
     codestats,
+    compositions,
     containers,
     editing,
     endurance,
@@ -75,6 +76,11 @@ def _unused(name: str) -> Part:
 PARTS = {
     "headline": Part(
         headline.measure, "the table of the README", limit=3600.0, method=headline.METHOD
+    ),
+    "compositions": Part(
+        compositions.measure,
+        "tasks that return compositions, beside Celery and DBOS",
+        method=compositions.METHOD,
     ),
     "heavy": Part(heavy.measure, "Django and pandas with 60 tasks, beside Celery"),
     "tasks": Part(tasks.measure, "an app with many tasks"),

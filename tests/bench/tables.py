@@ -84,6 +84,7 @@ def _complete_tables(record: dict[str, Any]) -> dict[str, str]:
         "machine": machine(record),
         "main": comparison.overview(figures),
         "spread": comparison.headline(figures),
+        "compositions": comparison.returned_compositions(figures),
         "heavy": comparison.heavy_application(figures),
         "tasks": tasks(figures),
         "servers": comparison.server_limits(figures),

@@ -88,7 +88,7 @@ def _prepare_flowctl(stack: ExitStack, home: Path, urls: dict[str, str]) -> AppS
     network = FlowSystem(cluster, stack.enter_context(cluster.control()), Marks(home / "marks"))
     project_env = cluster.env | {"RACE_MARKS": str(network.marks.path)}
     system = AppSystem(network, Project(home.with_name(f"{home.name}-app"), FILES, project_env))
-    with _running(cluster):
+    with running(cluster):
         with cluster.history():
             system.apply()
         cluster.flowctl("stop", "history/past", "--wait")
@@ -96,7 +96,8 @@ def _prepare_flowctl(stack: ExitStack, home: Path, urls: dict[str, str]) -> AppS
 
 
 @contextmanager
-def _running(cluster: Cluster) -> Iterator[None]:
+def running(cluster: Cluster) -> Iterator[None]:
+    """Run the daemons of a cluster during the block."""
     cluster.start()
     try:
         yield
@@ -116,7 +117,7 @@ def _peers(home: Path, rabbit: str, postgres: str, redis: str) -> list[Peer]:
 
 def _turn_of_flowctl(notes: Notes, name: str, system: AppSystem) -> None:
     network = system.network
-    with _running(network.cluster), network.serve(PROCESSOR):
+    with running(network.cluster), network.serve(PROCESSOR):
         notes.take(name, partial(system.measure_steady_load, SERVERS[name]))
         if name == OURS:
             notes.take(f"{QUEUE_ALONE}/trip", partial(_median_ms, network.bare_trips))

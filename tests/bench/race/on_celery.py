@@ -44,9 +44,30 @@ mark, first, second, through, nap, total, more = (
 )
 
 
-def send(count):
+@app.task(name="race.undo")
+def undo(request, error, traceback):
+    return 0
+
+
+@app.task(name="race.open_chain", bind=True)
+def open_chain(self, number):
+    return self.replace(through.s(work.first(number)) | second.s())
+
+
+@app.task(name="race.open_map", bind=True)
+def open_map(self, number):
+    items = [through.s(item) for item in [work.first(number)] * 3]
+    return self.replace(chord(items, second.si(number)))
+
+
+@app.task(name="race.open_saga", bind=True)
+def open_saga(self, number):
+    return self.replace((through.s(work.first(number)) | second.s()).on_error(undo.s()))
+
+
+def send(count, task=mark):
     for number in range(int(count)):
-        mark.delay(number)
+        task.delay(number)
 
 
 def paced(count):
@@ -113,4 +134,8 @@ def deep(count):
 
 if __name__ == "__main__":
     VERBS = (send, paced, send_in_threads, by_name, flows, naps, trips, wide, chords, deep)
-    {verb.__name__: verb for verb in VERBS}[sys.argv[1]](*sys.argv[2:])
+    COMPOSING = {"chains": open_chain, "maps": open_map, "sagas": open_saga}
+    if task := COMPOSING.get(sys.argv[1]):
+        send(sys.argv[2], task)
+    else:
+        {verb.__name__: verb for verb in VERBS}[sys.argv[1]](*sys.argv[2:])

@@ -61,6 +61,29 @@ def chain(count):
     return value
 
 
+@DBOS.workflow()
+def short_chain(number):
+    return second(through(work.first(number)))
+
+
+@DBOS.workflow()
+def short_map(number):
+    for item in [work.first(number)] * 3:
+        through(item)
+    return second(number)
+
+
+@DBOS.workflow()
+def saga(number):
+    try:
+        return second(through(work.first(number)))
+    except OSError:
+        return through(0)
+
+
+BACKLOGS = {"send": call, "flows": flow, "chains": short_chain, "maps": short_map, "sagas": saga}
+
+
 def launch(name, queues):
     """Connect this process, which runs the workflows of these queues."""
     DBOS(
@@ -89,14 +112,9 @@ def result(workflow, argument):
     return DBOS.enqueue_workflow(NAME, workflow, argument).get_result(polling_interval_sec=POLL)
 
 
-def send(count):
+def send(workflow, count):
     for number in range(int(count)):
-        DBOS.enqueue_workflow(NAME, call, number)
-
-
-def flows(count):
-    for number in range(int(count)):
-        DBOS.enqueue_workflow(NAME, flow, number)
+        DBOS.enqueue_workflow(NAME, workflow, number)
 
 
 def naps(text):
@@ -134,5 +152,8 @@ if __name__ == "__main__":
         serve(*rest)
     else:
         launch("client", [])
-        {item.__name__: item for item in (send, flows, naps, trips, wide, deep)}[verb](*rest)
+        if verb in BACKLOGS:
+            send(BACKLOGS[verb], *rest)
+        else:
+            {item.__name__: item for item in (naps, trips, wide, deep)}[verb](*rest)
         DBOS.destroy()

@@ -105,9 +105,9 @@ class Peer:
             self.marks.await_(count)
         return rate(self.marks.moments())
 
-    def flows(self, count: int) -> float:
+    def flows(self, count: int, verb: str = "flows") -> float:
         """Return two-stage flows a second, each proved to have run both stages."""
-        with self._run_workers("flows", count):
+        with self._run_workers(verb, count):
             self.marks.await_(2 * count, width=WIDE)
         return flows(self.marks.stages(), count)
 
