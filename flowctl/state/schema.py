@@ -202,9 +202,9 @@ class Schema(Repository):
         return int(self.database.execute(_REVISION).fetchone()[0])
 
     @reading
-    def describe(self) -> str:
+    def describe(self, *, is_thorough: bool) -> str:
         """Return one line that describes this database."""
-        return self.database.driver.describe(self.database.cursor())
+        return self.database.driver.describe(self.database.cursor(), is_thorough=is_thorough)
 
     @telemetry_writing
     def touch(self) -> None:

@@ -424,9 +424,12 @@ class Store:
         listener.start()
         return listener
 
-    def check(self) -> str:
-        """Return one line that describes the database, after it has answered."""
-        return self._schema.describe()
+    def check(self, *, is_thorough: bool = False) -> str:
+        """Return one line that describes the database, after it has answered.
+
+        A large file of SQLite is checked for damage only if `is_thorough`.
+        """
+        return self._schema.describe(is_thorough=is_thorough)
 
     def check_writable(self) -> None:
         """Check that changes can be recorded now.

@@ -15,6 +15,7 @@ import pytest
 
 from flowctl.base.system.write_lock import Gate
 from flowctl.errors import StateUnavailable
+from flowctl.state.backends.sqlite import SqliteDriver
 from flowctl.state.store import Store, open_store
 from tests.inbox import TIMEOUT
 from tests.stores import apply, finished_commit, shop
@@ -191,3 +192,18 @@ def test_moved_file_is_detected_and_its_replacement_is_used(
     assert store.revision() == 0
     apply(store, shop())
     assert store.revision() == 1
+
+
+def test_many_look_ups_leave_transactions_as_they_were(store: Store, path: Path) -> None:
+    driver = SqliteDriver(f"sqlite:///{path}")
+    looks = [(number,) for number in range(100)]
+    with closing(driver.connect()) as connection:
+        cursor = connection.cursor()
+        assert driver.look_up(cursor, "SELECT {0}", looks) == looks
+        assert not connection.in_transaction
+        with pytest.raises(sqlite3.OperationalError):
+            driver.look_up(cursor, "SELECT {0} FROM missing", looks)
+        assert not connection.in_transaction
+        cursor.execute("BEGIN")
+        driver.look_up(cursor, "SELECT {0}", looks)
+        assert connection.in_transaction

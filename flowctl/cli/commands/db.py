@@ -72,7 +72,7 @@ def migrate(ctx: typer.Context, yes: Yes = False) -> None:
 
 @app.command(name="check", epilog="flowctl db check")
 def check(ctx: typer.Context) -> None:
-    """Check the connection and the schema version of the database."""
+    """Check the connection and the schema version, and a SQLite file for damage."""
     session = session_of(ctx)
     with _open_unchecked(session) as control:
         message = database.check(control)

@@ -68,13 +68,13 @@ def migrate(control: Control) -> list[str]:
 
 
 def check(control: Control) -> str:
-    """Return the product and version of the database, after checking its schema.
+    """Return the product and version of the database, after checking its schema and its file.
 
     Raises:
         SchemaMismatch: it does not fit.
     """
     control.store.check_schema()
-    return control.store.check()
+    return control.store.check(is_thorough=True)
 
 
 def dump(control: Control) -> dict[str, Any]:

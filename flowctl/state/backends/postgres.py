@@ -533,7 +533,7 @@ class PostgresDriver(Driver):
 
         return str(encrypt_password(password, name, cursor.connection, "scram-sha-256"))
 
-    def describe(self, cursor: Any) -> str:
+    def describe(self, cursor: Any, *, is_thorough: bool) -> str:
         """Return one line that describes this database."""
         cursor.execute("SELECT current_setting('server_version'), current_database()")
         version, database = cursor.fetchone()

@@ -29,6 +29,10 @@ from flowctl.state.db.drivers import DATABASE_TIMEOUT, Channel, Driver, DriverEr
 
 _BLOCK = 100
 """Rows of one INSERT: to bind and start a statement for each row costs as much as to write it."""
+_MANY_LOOKS = 20
+_SIZE = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
+_SMALL_FILE = 32 * 1024**2
+"""Bytes that SQLite checks in about a tenth of a second. It cannot check a part of a table."""
 _SYNCHRONOUS = {"off", "normal", "full", "extra"}
 
 
@@ -317,6 +321,10 @@ class SqliteDriver(Driver):
 
     def look_up(self, cursor: Any, query: str, looks: Sequence[Any]) -> Sequence[Any]:
         """Run a statement for each element: that costs almost nothing, and it is compiled once."""
+        if len(looks) >= _MANY_LOOKS and not cursor.connection.in_transaction:
+            with cursor.connection:  # ends the transaction
+                cursor.execute("BEGIN")  # or each statement would lock and unlock the file
+                return self.look_up(cursor, query, looks)
         sql = _with_parameters(query, len(looks[0]))
         return [row for look in looks for row in cursor.execute(sql, look)]
 
@@ -333,12 +341,18 @@ class SqliteDriver(Driver):
             name for (name,) in cursor.execute("SELECT name FROM pragma_table_info(?)", (table,))
         ]
 
-    def describe(self, cursor: Any) -> str:
+    def describe(self, cursor: Any, *, is_thorough: bool) -> str:
         """Return one line that describes this database, after reading all of its pages.
+
+        Unless `is_thorough`, a large file is not read, and the line reports that.
 
         Raises:
             FlowError: the file is damaged.
         """
+        name = f"SQLite {sqlite3.sqlite_version} at {self.path}"
+        (size,) = cursor.execute(_SIZE).fetchone()
+        if size > _SMALL_FILE and not is_thorough:
+            return f"{name}: reachable, too large to check for damage here (run flowctl db check)"
         (verdict,) = cursor.execute("PRAGMA quick_check(1)").fetchone()
         if verdict != "ok":
             problem = verdict.splitlines()[-1]
@@ -346,7 +360,7 @@ class SqliteDriver(Driver):
                 f"{self.path} is damaged: {problem}",
                 remedy="with a new FLOWCTL_HOME, restore a backup: flowctl recover FILE",
             )
-        return f"SQLite {sqlite3.sqlite_version} at {self.path}: {verdict}"
+        return f"{name}: ok"
 
 
 @lru_cache

@@ -250,6 +250,6 @@ class Driver(Protocol):
         """Return what the server stores to check the password of an account."""
         raise Refused(f"{self.name} has no accounts")
 
-    def describe(self, cursor: Any) -> str:
-        """Return one line that describes this database."""
+    def describe(self, cursor: Any, *, is_thorough: bool) -> str:
+        """Return one line that describes this database; `is_thorough` allows a slow check."""
         ...
