@@ -396,7 +396,7 @@ class CallRecords(Struct, frozen=True):
     dropped_sends: Sequence[DroppedSends] = ()
 
 
-class RunRow(Struct, frozen=True):
+class RunRow(Struct, frozen=True, gc=False):
     """One run, summed over its calls."""
 
     id: str

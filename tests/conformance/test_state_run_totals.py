@@ -29,6 +29,20 @@ def test_totals_equal_the_sum_of_the_calls(store: Store) -> None:
     assert (totals["a"].socket, totals["a"].calls, totals["a"].failed) == ("parse.rows", 3, 1)
 
 
+def test_the_earliest_call_names_a_run_with_no_or_several_first_calls(store: Store) -> None:
+    later = NOON + timedelta(seconds=5)
+    calls = [call("one", run_id=RunId("one"), socket="store.save")]
+    for run, parent in ((RunId("none"), "deleted"), (RunId("two"), "")):
+        calls += [
+            call(f"{run}1", run_id=run, parent=parent, sent_at=later),
+            call(f"{run}2", run_id=run, parent=parent, sent_at=NOON, socket="store.save"),
+        ]
+    store.traffic.recorder.commit([finished_commit(item.id, **_fields(item)) for item in calls])
+    for ids in (["one", "none", "two"], ["none", "two"]):
+        totals = store.traffic.calls.run_totals(ids)
+        assert {run.id: run.socket for run in totals} == dict.fromkeys(ids, "store.save")
+
+
 def _fields(call: Call) -> dict[str, object]:
     names = (
         "run_id",

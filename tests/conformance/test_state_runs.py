@@ -351,3 +351,12 @@ def test_a_read_does_not_grow_with_the_finished_calls(
         assert numbers(reader) == (RunStatus.RUNNING, 1 + end, 1, 2)
         work.append(work_of(store, lambda: state(reader)))
     assert 0 < work[1] <= work[0] + 10
+
+
+@pytest.mark.slow
+def test_a_read_does_not_grow_with_the_joined_calls(store: Store) -> None:
+    work = []
+    for begin, end in ((0, 1000), (1000, 3000)):
+        commit(store, *(ended(f"call{n}", status=CallStatus.JOINED) for n in range(begin, end)))
+        work.append(work_of(store, lambda: store.traffic.runs.states(["run", "other"])))
+    assert 0 < work[1] <= work[0] + 10

@@ -90,7 +90,7 @@ class RunFilter(Struct, frozen=True, kw_only=True):
         return not (since and began_at < since) and not (until and began_at >= until)
 
 
-class RunWait(Struct, frozen=True, kw_only=True):
+class RunWait(Struct, frozen=True, kw_only=True, gc=False):
     """The calls of a run that wait for one thing at one task."""
 
     kind: WaitKind

@@ -85,7 +85,7 @@ class AlikeCalls(NamedTuple):
     longest_wait: float | None
 
 
-class OpenCalls(Struct, frozen=True, kw_only=True):
+class OpenCalls(Struct, frozen=True, kw_only=True, gc=False):
     """The open calls of a run that have the same status in one queue."""
 
     status: RunStatus
@@ -100,7 +100,7 @@ class OpenCalls(Struct, frozen=True, kw_only=True):
     """The `HoldReason`, if they are held; empty for approvals that have their decision."""
 
 
-class RunState(Struct, frozen=True, kw_only=True):
+class RunState(Struct, frozen=True, kw_only=True, gc=False):
     """A run at one moment. Of the calls that have ended, only those on record are counted."""
 
     id: RunId

@@ -37,7 +37,7 @@ of the message.
 """
 
 
-class Tag(Struct, frozen=True, order=True):
+class Tag(Struct, frozen=True, order=True, gc=False):
     """A tag of a run."""
 
     name: str

@@ -65,7 +65,7 @@ def runs(
     """How many calls of each run that was yielded are still to be read."""
     calls_read = 0
     for page in _runs_of_calls(control, replace(having, network=network), final_before):
-        unknown = {run_id for run_id, _ in page} - to_come.keys()
+        unknown = {run_id for run_id, _ in page if run_id not in to_come}
         totals = {run.id: run for run in records.run_totals(list(unknown))} if unknown else {}
         for run_id, is_old in page:
             if run_id not in to_come:

@@ -30,6 +30,8 @@ from flowctl.services.runs import found_runs
 from flowctl.services.runs.unstarted_runs import UnstartedRun
 
 _BROKER_TIMEOUT = 2.0
+_BATCH = 2_000
+"""Messages whose cancellations are read at once; more would cost memory and garbage collection."""
 _TAGS_PER_MESSAGE = 20
 """Tags of all tasks that are searched for each message that may be read."""
 
@@ -106,7 +108,8 @@ class QueuedRuns:
             first = self._of_unknown_runs(self._tagged(socket, limit))[:ready]
         else:
             first = self._of_unknown_runs(messages)
-        self._name(socket, first)
+        for start in range(0, len(first), _BATCH):
+            self._name(socket, first[start : start + _BATCH])
         if messages is not None and ready <= limit:
             return 0
         return ready - sum(not message.delivered for message in first)

@@ -300,8 +300,12 @@ class _Search:
                 ended=state.ended if (state := states[RunId(row.id)]) else 0,
                 unrecorded=state.unrecorded if state else 0,
                 waiting=waits.get(RunId(row.id), ()),
-                running_at=self._waits.running_tasks(state) if state else (),
-                only_running=_only_running(state) if state else "",
+                running_at=self._waits.running_tasks(state)
+                if state and row.status is RunStatus.RUNNING
+                else (),
+                only_running=_only_running(state)
+                if state and row.status is RunStatus.RUNNING
+                else "",
             )
             for row in rows
         ]

@@ -37,6 +37,7 @@ STATUSES = {
     WaitKind.WORKER: (RunStatus.QUEUED, RunStatus.HELD),
 }
 """A run with such a wait has calls with one of these statuses."""
+_RANKS = {kind: rank for rank, kind in enumerate(WaitKind)}
 _HOLDS: dict[str, str] = {
     HoldReason.FAIR: "in turn with other partitions",
     HoldReason.DEBOUNCE: "debounce",
@@ -51,11 +52,12 @@ class WaitReader:
         self._names = task_names.short_names(control)
         self.target = cache(partial(found_runs.target_of, control))
         """Returns the network and the socket that a queue leads to now."""
+        self.task = cache(self._task)
+        """Returns the short name of a socket."""
         self._obstacle = cache(partial(found_runs.obstacle_of, control))
         self._pause = cache(partial(waits.pause_of, control))
 
-    def task(self, network: str, socket: str) -> str:
-        """Return the short name of a socket."""
+    def _task(self, network: str, socket: str) -> str:
         return self._names.get(address_of(network, socket), socket)
 
     def running_tasks(self, state: RunState) -> tuple[str, ...]:
@@ -74,6 +76,8 @@ class WaitReader:
         return {state.id: self._of_run(state, due_times) for state in states}
 
     def _of_run(self, state: RunState, due_times: Mapping[str, datetime]) -> tuple[RunWait, ...]:
+        if not (state.waits or state.awaited):
+            return ()
         merged: dict[tuple[WaitKind, str, str], RunWait] = {}
         for calls in state.waits:
             if calls.status not in _KINDS:
@@ -89,7 +93,7 @@ class WaitReader:
             run_waits.append(
                 RunWait(kind=WaitKind.REPAIR, task="", calls=len(failed), reason=reason)
             )
-        return tuple(sorted(run_waits, key=lambda wait: [*WaitKind].index(wait.kind)))
+        return tuple(sorted(run_waits, key=lambda wait: _RANKS[wait.kind]))
 
     def _describe(self, calls: OpenCalls, due_at: datetime | None) -> RunWait:
         obstacle = self._find_obstacle(calls)

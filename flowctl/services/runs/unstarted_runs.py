@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
-from typing import NamedTuple
+
+from msgspec import Struct
 
 from flowctl.errors import StateDenied
 from flowctl.model.addresses import QueueName, network_of, queue_of
@@ -17,7 +18,7 @@ from flowctl.services.control import Control
 from flowctl.services.runs import found_runs
 
 
-class UnstartedRun(NamedTuple):
+class UnstartedRun(Struct, frozen=True, gc=False):
     """A run without a record."""
 
     queue: QueueName

@@ -383,7 +383,7 @@ class Calls(Repository):
         """
         with suppress(StateDenied):  # an account that may only call
             return self._run_totals(ids)
-        return self._sum_runs(CallRow.run_id.in_(list(ids)), NOT_RELAY)
+        return self._sum_runs(among(self.database, CallRow.run_id, ids), NOT_RELAY)
 
     @snapshot
     def _run_totals(self, ids: Sequence[str]) -> list[RunRow]:
@@ -405,13 +405,19 @@ class Calls(Repository):
     def _sum_runs(self, in_runs: Any, counts_as_call: Any) -> list[RunRow]:
         """Return the totals of the records that meet a condition, by their runs."""
         database = self.database
-        build_first = partial(_first_calls, in_runs)
-        first = cached_sql(database, ("first calls",), [_NEVER, in_runs], build_first)
-        begins = {row[0]: row[1:] for row in database.execute(*first).fetchall()}
         counted = [counts_as_call, HAS_OWN_FAILURE, CallRow.status.in_(ACTIVE), _IS_OMITTED]
         build_totals = partial(_totals_by_run, counted, in_runs)
         totals = cached_sql(database, ("run totals",), [*counted, in_runs], build_totals)
         rows = database.execute(*totals).fetchall()
+        # Ranking is slow, and needless for a run with exactly one call without a parent.
+        begins = {
+            run_id: (network, socket) for run_id, *_, roots, network, socket in rows if roots == 1
+        }
+        if others := [row[0] for row in rows if row[0] not in begins]:
+            in_others = in_runs & among(database, CallRow.run_id, others) if begins else in_runs
+            build_first = partial(_first_calls, in_others)
+            first = cached_sql(database, ("first calls",), [_NEVER, in_others], build_first)
+            begins |= {row[0]: row[1:] for row in database.execute(*first).fetchall()}
         return [
             RunRow(
                 id=run_id,
@@ -424,7 +430,7 @@ class Calls(Repository):
                 seconds=None if None in (began_at, ended_at) else max(0, ended_at - began_at) / 1e6,
                 partial=bool(omitted),
             )
-            for run_id, calls, failed, running, omitted, began_at, ended_at in rows
+            for run_id, calls, failed, running, omitted, began_at, ended_at, *_ in rows
             if run_id in begins
         ]
 
@@ -539,7 +545,15 @@ def _first_calls(in_runs: Any) -> Any:
 
 
 def _totals_by_run(counted: Sequence[Any], in_runs: Any) -> Any:
-    """Return the query for each run with a count for each condition, its start and its end."""
+    """Return the query for each run with a count for each condition, its start and its end.
+
+    The last columns are the number, the network and the socket of its calls without a parent.
+    """
     counts = [fn.SUM(Case(None, [(condition, SQL("1"))], SQL("0"))) for condition in counted]
     times = fn.MIN(fn.COALESCE(*_BEGAN)), fn.MAX(fn.COALESCE(*_ENDED))
-    return CallRow.select(CallRow.run_id, *counts, *times).where(in_runs).group_by(CallRow.run_id)
+    roots = [
+        SQL(f"{total} FILTER (WHERE parent = '')")
+        for total in ("COUNT(*)", "MIN(network)", "MIN(socket)")
+    ]
+    totals = CallRow.select(CallRow.run_id, *counts, *times, *roots)
+    return totals.where(in_runs).group_by(CallRow.run_id)

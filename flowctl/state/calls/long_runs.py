@@ -7,7 +7,7 @@ are never long, because their counts are incomplete.
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple
 
@@ -18,7 +18,7 @@ from flowctl.state.db.database import Database
 
 LONG = 200
 
-_COUNTS = "SELECT run_id, calls, last_call FROM finished_count WHERE run_id = {0}"
+_COUNTS = "SELECT run_id, calls, last_call FROM finished_count WHERE run_id"
 _ANY_CALL = "SELECT id FROM call WHERE run_id = {0} LIMIT 1"
 
 
@@ -32,9 +32,10 @@ class LongRun(NamedTuple):
 
 def find_long(database: Database, run_ids: Sequence[str]) -> dict[RunId, LongRun]:
     """Return those of these runs that are long."""
-    counted = Counter[RunId]()
+    counted = defaultdict[RunId, int](int)
     last_calls = defaultdict[RunId, list[CallId]](list)
-    for run_id, calls, last_call in look_up(database, _COUNTS, [(id_,) for id_ in set(run_ids)]):
+    among, keys = database.driver.among(run_ids)
+    for run_id, calls, last_call in database.execute(f"{_COUNTS} {among}", keys).fetchall():
         counted[run_id] += calls
         last_calls[run_id].append(last_call)
     if not (long := [run_id for run_id, calls in counted.items() if calls > LONG]):

@@ -19,7 +19,7 @@ def replay_runs(database: Database, ids: Sequence[str]) -> dict[str, list[str]]:
     A queued replay has only an event, and an old one may have only its record.
     """
     starts_run = SQL("replays <> ''"), CallRow.id == CallRow.run_id
-    is_replay = (EventRow.action == "replayed") & EventRow.note.startswith(AS_NEW_CALL)
+    is_replay = EventRow.action == "replayed"
     runs: dict[str, list[str]] = {}
     for chunk in chunks(ids):
         repeats = among(database, CallRow.replays, chunk)
@@ -27,7 +27,12 @@ def replay_runs(database: Database, ids: Sequence[str]) -> dict[str, list[str]]:
         records = select(database, fields, *starts_run, repeats, order=(CallRow.at, CallRow.seq))
         of_calls = among(database, EventRow.object, chunk)
         notes = select(database, [EventRow.object, EventRow.note], of_calls, is_replay)
-        noted = [(old, note.removeprefix(AS_NEW_CALL)) for old, note in notes]
+        # Not in SQL: Postgres may apply ILIKE first, to the long notes of all batches.
+        noted = [
+            (old, note.removeprefix(AS_NEW_CALL))
+            for old, note in notes
+            if note.startswith(AS_NEW_CALL)
+        ]
         for old, new in dict.fromkeys([*map(tuple, records), *noted]):
             runs.setdefault(old, []).append(new)
     return runs

@@ -8,7 +8,7 @@ then read all of it (`db/network_scope.py`).
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from typing import NamedTuple
@@ -45,10 +45,16 @@ from flowctl.state.db.traffic_tables import (
 _RunKeys = Sequence[tuple[str]]
 """IDs of runs, as the parameters of `look_up`."""
 
-_FIRST_CALL = "SELECT id, status FROM call WHERE id = {0} AND run_id = id"
+# Without LIMIT, Postgres may read the whole table for each page of runs.
+_FIRST_CALL = "SELECT id, status FROM call WHERE id = {0} AND run_id = id LIMIT 1"
 # With MIN, Postgres uses the index although all calls may belong to one run.
 _ANY_CALL = "SELECT MIN(run_id) FROM call WHERE run_id >= {0} AND run_id <= {0}"
-_FINISHED = "SELECT run_id, calls FROM finished_count WHERE run_id = {0}"
+# With LIMIT in place of MIN, Postgres may read the finished calls of a long run.
+_OVERVIEW = f"""SELECT {{0}} AS id,
+    (SELECT MIN(status) FROM call WHERE run_id = {{0}} AND {IS_UNFINISHED}),
+    (SELECT MIN(call_id) FROM queued_call WHERE run_id = {{0}}),
+    (SELECT SUM(calls) FROM finished_count WHERE run_id = {{0}})"""
+"""Most runs have neither unfinished nor sent calls, and need no queries for these."""
 
 
 def _wait_columns(call_id: str) -> str:
@@ -199,10 +205,12 @@ class Runs(Repository):
     @snapshot
     def _read(self, run_keys: _RunKeys) -> dict[RunId, RunState]:
         reader = _StateReader(self.database)
-        reader.add_recorded(run_keys)
-        reader.add_unrecorded(run_keys)
-        reader.add_unsuccessful(run_keys)
-        reader.add_finished(run_keys)
+        overview = look_up(self.database, _OVERVIEW, run_keys)
+        unfinished = [(run_id,) for run_id, status, _, _ in overview if status]
+        reader.add_recorded(unfinished)
+        reader.add_unrecorded([(run_id,) for run_id, _, sent_call, _ in overview if sent_call])
+        reader.add_unsuccessful(unfinished)
+        reader.add_finished(run_keys, {run_id: int(calls or 0) for run_id, _, _, calls in overview})
         reader.add_previous()
         return {run_id: reader.state_of(run_id) for run_id in reader.counts}
 
@@ -301,7 +309,7 @@ class _StateReader:
     def __init__(self, database: Database) -> None:
         self._database = database
         self._previous = PreviousRuns(database)
-        self.counts = defaultdict[RunId, Counter[str]](Counter)
+        self.counts = defaultdict[RunId, dict[str, int]](lambda: defaultdict(int))
         """For each run that was found, the counts of its `RunState` by their field names."""
         self._waits = defaultdict[RunId, list[OpenCalls]](list)
         self._awaited = defaultdict[RunId, list[CallId]](list)
@@ -309,17 +317,16 @@ class _StateReader:
         self._with_other_losses: set[RunId] = set()
         """The runs in which not only steps of maps with `omit_cancelled` may lack a result."""
 
-    def add_finished(self, run_keys: _RunKeys) -> None:
+    def add_finished(self, run_keys: _RunKeys, counted: Mapping[RunId, int]) -> None:
         """Count the finished calls. Call it after the other counts: it searches the runs left."""
         for run_id, status in look_up(self._database, _FIRST_CALL, run_keys):
             self.counts[run_id]["finished"] += status == CallStatus.FINISHED
         others = [run_key for run_key in run_keys if run_key[0] not in self.counts]
         for (run_id,) in look_up(self._database, _ANY_CALL, others):
             if run_id:
-                self.counts[run_id] = Counter()
-        known = [(run_id,) for run_id in self.counts]
-        for run_id, calls in look_up(self._database, _FINISHED, known):
-            self.counts[run_id]["finished"] += calls
+                self.counts[run_id]["finished"] = 0
+        for run_id, counts in self.counts.items():
+            counts["finished"] += counted[run_id]
 
     def add_previous(self) -> None:
         """Correct the runs in which 0.6.0 may have taken part. Call it last."""

@@ -13,5 +13,9 @@ def escape_controls(text: str) -> str:
 
     >>> print(escape_controls('"\x9b2J"'))
     "\u009b2J"
+    >>> print(escape_controls('"\x7f"'))
+    "\u007f"
     """
+    if text.isascii() and "\x7f" not in text:  # much faster than the search
+        return text
     return _RAW.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
