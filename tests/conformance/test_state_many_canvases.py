@@ -11,9 +11,11 @@ from flowctl.model.calls.canvas import Deadline, Guard
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.states import CallStatus
+from flowctl.planning.canvas_transaction import PatternEnd
 from flowctl.portable.tasks.run_summaries import Parts
+from flowctl.state.calls.canvas_rows import CanvasRows
 from flowctl.state.calls.part_counts import PartCounts
-from flowctl.state.db.database import Database
+from flowctl.state.db.database import Database, Mode
 from tests.canvases import (
     evaluate,
     launch_commit,
@@ -24,7 +26,7 @@ from tests.canvases import (
     success_commit,
     value_of,
 )
-from tests.stores import call
+from tests.stores import NOON, call
 
 CHAIN = pipeline(step(), step("b.mark"))
 MAP = pipeline(parallel(step(), step("b.mark"), step()), step("c.list"))
@@ -81,3 +83,20 @@ def test_a_dropped_send_leaves_the_steps_among_the_outputs(store):
     launch.outgoing = (Outgoing(queue="shop.a.mark", message=message),)
     store.traffic.recorder.commit([launch])
     assert store.traffic.calls.get("task").outputs == len(CHAIN.steps)
+
+
+def test_a_root_that_has_ended_keeps_its_status_and_gets_the_size_of_its_result(store):
+    [last] = store.traffic.recorder.commit([launch_commit(pipeline(step()), 5)]).next_steps["root"]
+    database = store._database
+    database.run(lambda: database.execute("UPDATE call SET status = 'failed'"), Mode.WRITE)
+    store.traffic.recorder.commit([success_commit(last)])
+    root = store.traffic.calls.get("root")
+    assert (root.status, root.size) == (CallStatus.FAILED, len('["a", 5]'))
+
+
+def test_a_pattern_that_ends_twice_in_a_commit_counts_once(store):
+    store.traffic.recorder.commit([launch_commit(CHAIN, 5)])
+    rows = CanvasRows(store._database)
+    ends = [PatternEnd("root", "run")] * 2
+    store._database.run(lambda: rows.finish_calls(ends, NOON), Mode.WRITE)
+    assert rows.finished == {"run": 1}

@@ -50,7 +50,8 @@ _END_TIMES = (
     "finished_at = {1}, duration = COALESCE(duration, ({1} - COALESCE(started_at, {1})) / 1e6)"
 )
 """A task that returned a composition keeps the duration for which it occupied an executor."""
-_FINISH = f"status = 'finished', {_END_TIMES}, size = {{2}}, outputs = outputs + {{3}}"
+_RESULT = "size = {2}, outputs = outputs + {3}"
+_FINISH = f"status = 'finished', {_END_TIMES}, {_RESULT}"
 
 
 @dataclass(slots=True)
@@ -260,11 +261,14 @@ class CanvasRows:
     def finish_calls(self, ends: Sequence[PatternEnd], now: datetime) -> None:
         """Record waiting patterns or roots as finished, and count them."""
         time = micros(now)
-        rows = sorted((end.id, time, end.size, end.outputs) for end in ends)
-        closed = update_rows(self.database, "call", _FINISH, _IS_WAITING, rows)
-        self.finished.update(
-            end.run_id for end in ends if end.id in closed and str(end.id) != end.run_id
-        )
+        by_id: dict[str, PatternEnd] = {end.id: end for end in ends}
+        rows = sorted((end.id, time, end.size, end.outputs) for end in by_id.values())
+        for id_ in update_rows(self.database, "call", _FINISH, _IS_WAITING, rows):
+            if (run_id := by_id.pop(id_).run_id) != id_:
+                self.finished[run_id] += 1
+        # A restored step can complete a canvas whose call has ended; the result is still sent.
+        late = sorted((end.id, time, end.size, end.outputs) for end in by_id.values() if end.size)
+        update_rows(self.database, "call", _RESULT, "TRUE", late)
 
 
 def slot_id(canvas: CallId, pattern: Path, position: int) -> str:
