@@ -368,8 +368,7 @@ class Flow:
         database.require_own_schema(control)
         locations = _with_application(recipe, celery, django)
         parsed_recipes = local.read(locations, control, variables=variables)
-        for parsed in parsed_recipes:
-            self._refuse_other_network(parsed)
+        self._refuse_other_networks(parsed_recipes)
         timeout = timeout_seconds(timeout)
         with within(timeout or None):
             plans = applying.plan(control, [with_checkout(parsed) for parsed in parsed_recipes])
@@ -417,7 +416,7 @@ class Flow:
         _require_cluster("Flow.plan_against")
         control = self._session.control
         parsed = local.read_one(recipe, control, variables=variables)
-        self._refuse_other_network(parsed)
+        self._refuse_other_networks([parsed])
         request = comparisons.Request(
             since=control.clock.now() - timedelta(seconds=delay_seconds(period)),
             sockets=[sockets] if isinstance(sockets, str) else sockets,
@@ -476,14 +475,15 @@ class Flow:
         parsed = local.read_one(recipe, variables=variables, warns=False)
         return local.run_local(parsed, inputs, timeout_seconds(timeout))
 
-    def _refuse_other_network(self, recipe: recipe_reading.Recipe) -> None:
+    def _refuse_other_networks(self, parsed_recipes: list[recipe_reading.Recipe]) -> None:
         network = self._session.settings.network
-        name = in_environment(recipe.spec.name, self._session.settings.environment_name)
-        if network and name != network:
-            raise InvalidInput(
-                f"{recipe.source} is for network {recipe.spec.name}, this flow is {network}",
-                remedy="apply it with a Flow of that name, or of none",
-            )
+        for recipe in parsed_recipes:
+            name = in_environment(recipe.spec.name, self._session.settings.environment_name)
+            if network and name != network:
+                raise InvalidInput(
+                    f"{recipe.source} is for network {recipe.spec.name}, this flow is {network}",
+                    remedy="apply it with a Flow of that name, or of none",
+                )
 
 
 def _require_cluster(part: str) -> None:
