@@ -38,11 +38,14 @@ _PORTABLE = {
     "Approved": "flowctl.portable.tasks.approvals",
     "PendingApproval": "flowctl.portable.tasks.pending_approvals",
     "RunSummary": "flowctl.portable.tasks.run_summaries",
+    **dict.fromkeys(("DeletedCalls", "Run"), "flowctl.portable.tasks.runs"),
+    "ScheduleSummary": "flowctl.portable.tasks.schedules",
     "Composition": _COMPOSITIONS,
 }
 """The module of each public name that works here as it does everywhere."""
 _CLIENT = ("Flow", "Handle", "LocalFlow", "LocalRun", "Pattern", "Processor", "Socket", "Trace")
 _CANVASES = ("funnel", "parallel", "pipeline", "segment")
+_PUBLIC_ERRORS = ("CallFailed", "FlowError", "TimedOut")
 
 
 def provide_flowctl() -> None:
@@ -148,7 +151,7 @@ class Unmarked(types.ModuleType):
         if (self.__name__, name) == ("flowctl.django", "TaskBackend"):
             return importlib.import_module("flowctl.portable.django.backend").TaskBackend
         is_error = self.__name__ == "flowctl.errors" and name[0].isupper()
-        if is_error or name in ("CallFailed", "FlowError", "TimedOut"):
+        if is_error or name in _PUBLIC_ERRORS:
             return _errors.setdefault(name, type(name, (FlowError,), {}))
         raise AttributeError(f"module {self.__name__!r} has no attribute {name!r} in executors")
 
@@ -163,6 +166,10 @@ class Unmarked(types.ModuleType):
         """Return the module; all decorators but `plug` may be used without parentheses."""
         module: Any = cls(spec.name)
         module.Route = Route
+        if spec.name == "flowctl":
+            module.__all__ = [*_PORTABLE, *_CLIENT, *_CANVASES, *_PUBLIC_ERRORS, "Route"]
+        if spec.name == "flowctl.client":
+            module.__all__ = [*_CLIENT, *_CANVASES]
         if spec.name == _KOMBU_PLUGIN:
             module.NO_SERIALIZER = (None, None, "application/x-flowctl")
         if spec.name == "flowctl.authoring":

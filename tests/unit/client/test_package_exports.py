@@ -63,3 +63,16 @@ def test_all_public_names_are_exported() -> None:
         assert name in dir(flowctl)
     with pytest.raises(AttributeError, match="no attribute 'Flwo'"):
         _ = flowctl.Flwo  # type: ignore[attr-defined]
+
+
+@pytest.mark.parametrize("package", ["flowctl", "flowctl.client"])
+def test_a_task_imports_all_public_names_where_flowctl_is_not_installed(package: str) -> None:
+    provider = Path(flowctl.__file__).parents[1] / "agentd/runtime/authoring.py"
+    program = f"""
+import runpy
+runpy.run_path({str(provider)!r})["provide_flowctl"]()
+from {package} import *
+print(*dir())
+"""
+    names = subprocess.check_output([sys.executable, "-I", "-S", "-c", program], text=True).split()
+    assert set(importlib.import_module(package).__all__) - set(names) <= {"__version__"}
