@@ -1,5 +1,6 @@
 """`from flowctl import Flow` works, and costs nothing where nobody asks for it."""
 
+import importlib
 import json
 import subprocess
 import sys
