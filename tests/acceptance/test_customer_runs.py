@@ -12,7 +12,6 @@ from typing import Any
 import pytest
 
 from flowctl import CallFailed
-from flowctl.base import exit_codes
 from tests.accounts import AccountCluster
 from tests.api import Api
 from tests.cluster import TIMEOUT, Cluster, until
@@ -146,7 +145,8 @@ def test_a_tenant_is_removed_during_the_monthly_run(cluster: Cluster, shop: Any)
     with cluster.control() as control:
         tables = control.store.dump()
     assert {name for name, rows in tables.items() if "leaving" in repr(rows)} == {"journal"}
-    assert cluster.invoke("cancel", "0123456789abcdef" * 2).returncode == exit_codes.NOT_FOUND
+    unknown = cluster.invoke("cancel", "0123456789abcdef" * 2)
+    assert (unknown.returncode, "neither queued nor on record" in unknown.stderr) == (0, True)
 
 
 def test_a_queued_call_of_a_task_is_found_by_its_input(cluster: Cluster, shop: Any) -> None:
