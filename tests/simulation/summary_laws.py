@@ -9,6 +9,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.states import CallStatus
 from flowctl.portable.tasks.run_summaries import RunSummary
@@ -132,7 +133,11 @@ class SummaryLaws:
         records = self._records
         node = records.nodes.get(call.id)
         is_handled = node and not call.canvas and self._flow.leaving(node.name, "error")
-        if _type(call) in ("DrawnError", "expired", "schema", "timeout") and not call.canvas:
+        is_retriable = _type(call) in ("DrawnError", "expired", "schema", "timeout")
+        if is_retriable and node is None and call.id == call.run_id:
+            # A composition that a program has sent, whose handler has passed the failure on.
+            yield "silent", call.id in records.unhandled
+        elif is_retriable and not call.canvas:
             yield "no dead letter", is_handled or call.id in records.letters or node.called
             yield "not retriable", call.id in records.retriable or node.called
             yield "warning", (call.id in records.warned) == bool(is_handled) or node.called
@@ -141,9 +146,24 @@ class SummaryLaws:
             yield "dead letter", call.id not in records.letters
         has_error_plugs = any(plug.on == "error" for plug in self._flow.plugs)
         if _type(call) == "deadline" and not has_error_plugs:
-            yield "silent", call.id in records.unhandled or call.canvas
+            yield (
+                "silent",
+                call.id in records.unhandled or call.canvas or self._has_listed_step(call),
+            )
         if not has_error_plugs:
             yield "warning", call.id not in records.warned
+
+    def _has_listed_step(self, call: Call) -> bool:
+        """Return whether `status` lists a step in place of the canvas of a recipe."""
+        records = self._records
+        canvas = {"start": call.id, "complete": call.parent}.get(call.socket.partition(".")[2])
+        for listed in records.unhandled:
+            step = records.calls[listed]
+            while pointer := read_pointer(step.canvas):
+                if pointer.canvas == canvas:
+                    return True
+                step = records.calls[pointer.canvas]
+        return False
 
     def _of_letter(self, call_id: str) -> Claims:
         letter = self._records.letters[call_id]
