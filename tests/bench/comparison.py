@@ -37,6 +37,7 @@ SYSTEMS = {
     DRAMATIQ: "Dramatiq",
     HUEY: "Huey",
     PGQUEUER: "PgQueuer",
+    DBOS: "DBOS",
 }
 LOADS = {
     "steady load: one call at a time": (
@@ -55,10 +56,9 @@ LOADS = {
         Quantity("chain of 100 calls, s", "deep"),
     ),
 }
-README_SYSTEMS = SYSTEMS | {DBOS: "DBOS"}
 ONLY_IN_MANUAL = ("flows", "new process")
 """The quantities that the README omits."""
-RETURNED_SYSTEMS = {name: README_SYSTEMS[name] for name in (OURS, EMBEDDED, CELERY_REDIS, DBOS)}
+RETURNED_SYSTEMS = {name: SYSTEMS[name] for name in (OURS, EMBEDDED, CELERY_REDIS, DBOS)}
 RETURNED_LOAD = "backlog of tasks that return compositions"
 RETURNED_QUANTITIES = (
     Quantity("chains per second", "chains", max),
@@ -106,8 +106,8 @@ def overview(figures: Figures) -> str:
     rows = []
     for part, load, quantities in loads:
         shown = [quantity for quantity in quantities if quantity.name not in ONLY_IN_MANUAL]
-        rows += _rows_of_load(without_rounds, part, load, shown, README_SYSTEMS)
-    return markdown_table(rows, ["", *README_SYSTEMS.values()])
+        rows += _rows_of_load(without_rounds, part, load, shown, SYSTEMS)
+    return markdown_table(rows, ["", *SYSTEMS.values()])
 
 
 def headline(figures: Figures) -> str:

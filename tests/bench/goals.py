@@ -340,4 +340,5 @@ GOALS = (
     Goal("23b", "such runs a second, compared with the faster of Celery and DBOS", _against_composing_peers, 5, False, unit="x"),
     Goal("23c", "CPU time of daemons and worker for calls of 1 s to 60 tasks, compared with Celery", _against_heavy_celery("cpu"), 1, unit="x"),
     Goal("23d", "the same for the servers", _against_heavy_celery("cpu of servers"), 1, unit="x"),
+    Goal("23e", "time of a chain of 100 calls, compared with DBOS", _largest(*(ratio(f"headline/{n}/deep", f"headline/{DBOS}/deep") for n in (EMBEDDED, OURS))), 1, unit="x"),
 )  # fmt: skip

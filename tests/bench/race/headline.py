@@ -14,7 +14,16 @@ from pathlib import Path
 
 from tests.bench.cluster import REAL_TIME, SHORT_CLAIM, Cluster
 from tests.bench.figures import Notes, log
-from tests.bench.names import CELERY_REDIS, DRAMATIQ, EMBEDDED, HUEY, OURS, PGQUEUER, QUEUE_ALONE
+from tests.bench.names import (
+    CELERY_REDIS,
+    DBOS,
+    DRAMATIQ,
+    EMBEDDED,
+    HUEY,
+    OURS,
+    PGQUEUER,
+    QUEUE_ALONE,
+)
 from tests.bench.options import Options
 from tests.bench.race.app import FILES, PROCESSOR, AppSystem
 from tests.bench.race.course import DEEP, WIDE, install_peers
@@ -51,12 +60,13 @@ METHOD = (
     "Dramatiq has its default of 8 threads; its manual recommends nothing else for such tasks.",
     "Huey has a worker thread, as its manual recommends for tasks that neither compute nor wait.",
     "PgQueuer takes 1,024 jobs at a time; its manual recommends more than the default of 10 for short jobs. It has its settings of autovacuum, and a pool for sends from jobs.",
+    "DBOS takes part only in the compositions. The chain is one workflow with 100 steps, and each parallel call is a queued workflow.",
 )
 
 
 def measure(home: Path, notes: Notes, options: Options) -> None:
     """Measure at least `ROUNDS` rounds; a peer that cannot be installed is reported and left out."""
-    programs = install_peers(notes, ("celery", "dramatiq", "huey", "pgqueuer", "queue"))
+    programs = install_peers(notes, ("celery", "dramatiq", "huey", "pgqueuer", "dbos", "queue"))
     with ExitStack() as stack:
         rabbit, postgres, redis = RabbitServer(), PostgresServer(careful=True), RedisServer()
         for server in (rabbit, postgres, redis):
@@ -67,7 +77,7 @@ def measure(home: Path, notes: Notes, options: Options) -> None:
             OURS: _prepare_flowctl(stack, home / "servers", on_servers),
             EMBEDDED: _prepare_flowctl(stack, home / "embedded", {}),
         }
-        all_peers = _peers(home, rabbit.url, postgres.database(), redis.url)
+        all_peers = _peers(home, rabbit.url, postgres, redis.url)
         peers = [peer for peer in all_peers if peer.program in programs]
         for peer in peers:
             peer.install()
@@ -105,12 +115,13 @@ def running(cluster: Cluster) -> Iterator[None]:
         cluster.stop()
 
 
-def _peers(home: Path, rabbit: str, postgres: str, redis: str) -> list[Peer]:
+def _peers(home: Path, rabbit: str, postgres: PostgresServer, redis: str) -> list[Peer]:
     return [
         Peer(CELERY_REDIS, "celery", rabbit, redis, Marks(home / "celery"), 700, LARGE_PREFETCH),
         Peer(DRAMATIQ, "dramatiq", rabbit, redis, Marks(home / "dramatiq"), 900),
         Peer(HUEY, "huey", "", redis, Marks(home / "huey"), 1400, worker_type="thread"),
-        Peer(PGQUEUER, "pgqueuer", "", postgres, Marks(home / "pgqueuer"), PACE),
+        Peer(PGQUEUER, "pgqueuer", "", postgres.database(), Marks(home / "pgqueuer"), PACE),
+        Peer(DBOS, "dbos", "", postgres.database(), Marks(home / "dbos"), 0),
         Peer(QUEUE_ALONE, "queue", rabbit, "", Marks(home / "queue"), 0),
     ]
 
@@ -126,6 +137,9 @@ def _turn_of_flowctl(notes: Notes, name: str, system: AppSystem) -> None:
 
 
 def _turn_of_peer(notes: Notes, peer: Peer) -> None:
+    if peer.name == DBOS:
+        _measure_compositions(notes, peer.name, peer)
+        return
     notes.take(peer.name, partial(peer.measure_steady_load, SERVERS[peer.name]))
     if peer.name != QUEUE_ALONE:
         _measure_calls(notes, peer.name, peer, peer.pace)
@@ -139,8 +153,12 @@ def _measure_calls(notes: Notes, name: str, system: AppSystem | Peer, pace: floa
     notes.take(f"{name}/one", partial(system.rate, count))
     notes.take(f"{name}/flows", partial(system.flows, count // 3))
     if name in WITH_COMPOSITIONS:
-        notes.take(f"{name}/wide", partial(system.time_command, "wide", WIDE))
-        notes.take(f"{name}/deep", partial(system.time_command, "deep", DEEP))
+        _measure_compositions(notes, name, system)
+
+
+def _measure_compositions(notes: Notes, name: str, system: AppSystem | Peer) -> None:
+    notes.take(f"{name}/wide", partial(system.time_command, "wide", WIDE))
+    notes.take(f"{name}/deep", partial(system.time_command, "deep", DEEP))
 
 
 def _median_ms(measured: Callable[[int], list[float]], count: int = TRIPS) -> float:
