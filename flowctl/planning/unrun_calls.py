@@ -114,6 +114,15 @@ class UnrunCall(Struct, frozen=True, kw_only=True):
         )
         return not is_later and record.status not in (*TERMINAL, CallStatus.WAITING)
 
+    def with_interruption(self, record: Call) -> UnrunCall:
+        """Return this end with a warning, if the record shows that the function had started."""
+        is_unfinished = record.status in (CallStatus.RECEIVED, CallStatus.RUNNING)
+        has_left_queue = self.failure.type in (PURGED, *BROKER_REASONS)
+        if not (record.started_at and is_unfinished and has_left_queue):
+            return self
+        message = f"{self.failure.message}; the call had started before, and may have had effects"
+        return structs.replace(self, failure=structs.replace(self.failure, message=message))
+
     def corrects(self, record: Call) -> bool:
         """Return whether a call had lost its consumer, and its message now ended otherwise."""
         was_orphaned = (

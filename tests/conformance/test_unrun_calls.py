@@ -250,6 +250,11 @@ def start_on_lost_host(control: Control) -> tuple[str, Message]:
     return canvas, step
 
 
+def warns_of_effects(control: Control, call_id: str) -> bool:
+    (call,) = control.store.traffic.calls.find([call_id])
+    return "had started before, and may have had effects" in call.failure.message
+
+
 def let_lease_expire(control: Control) -> None:
     control.store.traffic.owners.renew("w1", -1.0)
     assert control.store.traffic.owners.reset_unattended() == 1
@@ -264,9 +269,21 @@ def test_a_purged_call_ends_when_its_worker_turns_out_to_be_lost(control: Contro
     scheduler(control).run()
     assert end_of(control, step.id) == ("cancelled", "purged")
     assert end_of(control, canvas) == ("failed", "purged")
+    assert warns_of_effects(control, step.id)
     undo.undo(control)
     assert end_of(control, step.id) == ("queued", "")
     assert end_of(control, canvas) == ("waiting", "")
+
+
+def test_a_purged_call_that_never_started_warns_of_no_effects(control: Control) -> None:
+    set_up(control, network(ttl=3600))
+    canvases.send(control, Pipeline(steps=(Step(socket="b.work"),)), ONE)
+    (step,) = queues.peek(control, WORK)
+    queues.purge(control, WORK)
+    undo.undo(control)  # the call now has a record
+    queues.purge(control, WORK)
+    assert end_of(control, step.id) == ("cancelled", "purged")
+    assert not warns_of_effects(control, step.id)
 
 
 def test_a_lost_call_stays_open_while_another_copy_is_queued(control: Control) -> None:
@@ -291,6 +308,7 @@ def test_an_expired_call_ends_when_its_worker_turns_out_to_be_lost(
     let_lease_expire(control)
     leader.run()
     assert end_of(control, canvas) == ("failed", "expired")
+    assert warns_of_effects(control, step.id)
 
 
 def test_no_message_is_deleted_for_good_while_its_worker_may_be_lost(control: Control) -> None:

@@ -173,7 +173,9 @@ class _Course:
         if flow.scheduled:
             sends = sends * len({a.run for a in observed.attempts if a.socket == sends[0].target})
         self._interpreter = Interpreter(
-            flow, Counter((a.socket, a.input) for a in observed.attempts)
+            flow,
+            Counter((a.socket, a.input) for a in observed.attempts),
+            {(a.socket, a.input) for a in self.trial.ledger.lost()},
         )
         try:
             if self.trial.has_forgotten_key:

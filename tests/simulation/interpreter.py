@@ -8,7 +8,7 @@ all that comes before them is at rest. `compositions.py` evaluates compositions 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from copy import copy
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
@@ -108,9 +108,18 @@ class Collector:
 
 
 class Interpreter:
-    """Runs one flow. `started` has the calls that did not expire, as socket and input; None if none expired."""
+    """Runs one flow. `started` has the calls that did not expire, as socket and input; None if none expired.
 
-    def __init__(self, flow: Flow, started: Counter[tuple[str, str]] | None = None) -> None:
+    `interrupted` has the calls whose outcome was lost in a crash.
+    """
+
+    def __init__(
+        self,
+        flow: Flow,
+        started: Counter[tuple[str, str]] | None = None,
+        interrupted: Collection[tuple[str, str]] = (),
+    ) -> None:
+        self._interrupted = interrupted
         self._flow = flow
         self._started = started
         self._admitted: Counter[tuple[str, str]] = Counter()
@@ -206,6 +215,8 @@ class Interpreter:
         self._admitted[entry] += 1
         has_expired = self._started is not None and self._admitted[entry] > self._started[entry]
         if can_expire and has_expired and not self._is_repaired:
+            if entry in self._interrupted:
+                self._send_on_commit(call)
             self._fail(call, "expired")
         elif "debounce" in call.node.keys and not self._gathers_behind(call.node, call.descent):
             self._debounced[call.node.name].append(call)
@@ -235,11 +246,14 @@ class Interpreter:
         else:
             self._call_function(call)
 
+    def _send_on_commit(self, call: Call) -> None:
+        if call.node.commits and all(call is not earlier for earlier in self._committed):
+            self._committed.append(call)
+            self._send(call, "send", values.output(call.node, call.arguments))
+
     def _call_function(self, call: Call) -> None:
         node, arguments = call.node, call.arguments
-        if node.commits and all(call is not earlier for earlier in self._committed):
-            self._committed.append(call)
-            self._send(call, "send", values.output(node, arguments))
+        self._send_on_commit(call)
         if not self._succeeds(node, arguments):
             self._fail(call, "DrawnError")
         elif node.kind in ("gate", "router"):

@@ -72,7 +72,9 @@ class ScopeLaws:
         with suppress(Unspecified):
             if not self._trial.is_repaired:
                 interpreter = Interpreter(
-                    self._flow, Counter((a.socket, a.input) for a in attempts)
+                    self._flow,
+                    Counter((a.socket, a.input) for a in attempts),
+                    {(a.socket, a.input) for a in self._trial.ledger.lost() if a.run == run},
                 )
                 expected = interpreter.run([self._trial.sends_by_run()[run]])
                 self._interpreters[run] = interpreter

@@ -143,6 +143,7 @@ TESTED = (
     ),
     Seeds("repaired-extensions", SERIES["extensions"], (136, 149), (145, 193, 196)),
     Seeds("repaired-combined", SERIES["combined"], (), (25, 10958627, 10958633, 10958655)),
+    Seeds("repaired-combined-workers", SERIES["combined-workers"], (), (10958624,)),
     Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),
     Seeds("rare-histories", _rare_history, (480, 577, 646, 1470, 1718, 2604, 2991)),
     Seeds("rare-workers", SERIES["workers"], (), (37, 196)),

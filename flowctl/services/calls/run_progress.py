@@ -135,7 +135,7 @@ class RunProgress:
     def _sentence(self, outcome: str, unrun: Failure | None) -> str:
         sentence = f"run {self._name} is {outcome}"
         if unrun:
-            sentence += f"; a call did not run: {unrun.type}: {unrun.message}"
+            sentence += f"; a call did not finish: {unrun.type}: {unrun.message}"
         return sentence
 
 

@@ -85,7 +85,11 @@ class UnrunCalls(Repository):
         queued = [unrun.message for unrun in unrun_by_id.values() if may_have_row(unrun.message)]
         close_calls(self.database, [(message.run_id, message.id) for message in queued])
         unrun_by_id |= self._as_lost_starts(list(unrun_by_id.values()))
-        ended, corrected = self._ending_and_corrected(unrun_by_id, unrun_by_id.keys() & recorded)
+        records = self._lock_records(unrun_by_id.keys() & recorded)
+        for record in records:
+            unrun_by_id[record.id] = unrun_by_id[record.id].with_interruption(record)
+        ended, corrected = self._ending_and_corrected(unrun_by_id, records)
+        ended = [id_ for id_ in unrun_by_id if id_ not in recorded] + ended
         self._forget_in_outbox([unrun_by_id[id_] for id_ in ended])
         join_inputs = find_answered(self.database, sorted(Joins(self.database).find_fired(ended)))
         now = self.database.clock.now()
@@ -192,15 +196,16 @@ class UnrunCalls(Repository):
         if gone:
             forget(self.database, gone)
 
-    def _ending_and_corrected(
-        self, calls: dict[CallId, UnrunCall], recorded: set[CallId]
-    ) -> tuple[list[CallId], list[CallId]]:
-        """Return the calls that end now, and the cancelled calls that only get a new reason."""
-        chosen = CallRow.id.in_(sorted(recorded))
+    def _lock_records(self, ids: set[CallId]) -> list[Call]:
+        chosen = CallRow.id.in_(sorted(ids))
         records = load(self.database, Call, CallRow, chosen, order=(CallRow.id,), locked=True)
-        records = self._with_decided_as_queued(records)
-        ended = [id_ for id_ in calls if id_ not in recorded]
-        ended += [record.id for record in records if calls[record.id].ends(record)]
+        return self._with_decided_as_queued(records)
+
+    def _ending_and_corrected(
+        self, calls: dict[CallId, UnrunCall], records: Sequence[Call]
+    ) -> tuple[list[CallId], list[CallId]]:
+        """Return the recorded calls that end now, and the cancelled ones that get a new reason."""
+        ended = [record.id for record in records if calls[record.id].ends(record)]
         corrected = [record for record in records if calls[record.id].corrects(record)]
         awaited = {record.id for record in corrected if self._is_awaited_handler(record)}
         return [*ended, *sorted(awaited)], [call.id for call in corrected if call.id not in awaited]
