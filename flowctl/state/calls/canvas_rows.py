@@ -47,10 +47,11 @@ _CACHED = 64
 _IS_WAITING = "status || '' = 'waiting'"
 """Written so that no plan uses the index of all waiting calls."""
 _END_TIMES = (
-    "finished_at = {1}, duration = COALESCE(duration, ({1} - COALESCE(started_at, {1})) / 1e6)"
+    "finished_at = {now}, "
+    "duration = COALESCE(duration, ({now} - COALESCE(started_at, {now})) / 1e6)"
 )
 """A task that returned a composition keeps the duration for which it occupied an executor."""
-_RESULT = "size = {2}, outputs = outputs + {3}"
+_RESULT = "size = {size}, outputs = outputs + {outputs}"
 _FINISH = f"status = 'finished', {_END_TIMES}, {_RESULT}"
 
 
@@ -262,12 +263,15 @@ class CanvasRows:
         """Record waiting patterns or roots as finished, and count them."""
         time = micros(now)
         by_id: dict[str, PatternEnd] = {end.id: end for end in ends}
-        rows = sorted((end.id, time, end.size, end.outputs) for end in by_id.values())
+        rows = {
+            id_: {"now": time, "size": end.size, "outputs": end.outputs}
+            for id_, end in by_id.items()
+        }
         for id_ in update_rows(self.database, "call", _FINISH, _IS_WAITING, rows):
             if (run_id := by_id.pop(id_).run_id) != id_:
                 self.finished[run_id] += 1
         # A restored step can complete a canvas whose call has ended; the result is still sent.
-        late = sorted((end.id, time, end.size, end.outputs) for end in by_id.values() if end.size)
+        late = {id_: rows[id_] for id_, end in by_id.items() if end.size}
         update_rows(self.database, "call", _RESULT, "TRUE", late)
 
 
@@ -300,8 +304,8 @@ def close_patterns(
 ) -> None:
     """Record waiting patterns as failed or cancelled."""
     assignments = f"status = '{status}', {_END_TIMES}"
-    values: tuple[int | str, ...] = (micros(now),)
+    values: dict[str, int | str] = {"now": micros(now)}
     if status is CallStatus.FAILED:
-        assignments += ", failure = {2}, error = {3}"
-        values += (encode(STEP_FAILED), error_of(STEP_FAILED))
-    update_rows(database, "call", assignments, _IS_WAITING, [(id_, *values) for id_ in sorted(ids)])
+        assignments += ", failure = {failure}, error = {error}"
+        values |= {"failure": encode(STEP_FAILED), "error": error_of(STEP_FAILED)}
+    update_rows(database, "call", assignments, _IS_WAITING, dict.fromkeys(ids, values))

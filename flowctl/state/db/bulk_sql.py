@@ -6,7 +6,7 @@ more than executing it. Each driver passes the rows in its fastest way.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import cache
 from itertools import compress
 from typing import TYPE_CHECKING, Any, TypeVar, cast
@@ -54,18 +54,26 @@ def upsert(
 
 
 def update_rows(
-    database: Database, table: str, assignments: str, condition: str, rows: Sequence[Row]
+    database: Database,
+    table: str,
+    assignments: str,
+    condition: str,
+    values_by_id: Mapping[str, Mapping[str, int | str]],
 ) -> set[str]:
     """Update rows by their IDs, and return the IDs of those that met the condition.
 
-    Each element of `rows` begins with a different ID. The assignments refer to the further values,
-    which are texts or integers, as `{1}`, `{2}` ...
+    The assignments refer to the values of a row by name, as in `size = {size}`.
     """
+    if not values_by_id:
+        return set()
+    names = list(next(iter(values_by_id.values())))
+    numbered = assignments.format_map({name: f"{{{at}}}" for at, name in enumerate(names, 1)})
+    rows = sorted((id_, *map(values.get, names)) for id_, values in values_by_id.items())
     updated: set[str] = set()
     for chunk in chunks(rows):
         with representable():
             cursor = database.cursor()
-            updated.update(database.driver.update(cursor, table, assignments, condition, chunk))
+            updated.update(database.driver.update(cursor, table, numbered, condition, chunk))
     return updated
 
 
