@@ -43,7 +43,8 @@ _PORTABLE = {
     "Composition": _COMPOSITIONS,
 }
 """The module of each public name that works here as it does everywhere."""
-_CLIENT = ("Flow", "Handle", "LocalFlow", "LocalRun", "Pattern", "Processor", "Socket", "Trace")
+_PUBLIC_CLIENT = ("Flow", "Handle", "LocalFlow")
+_CLIENT = (*_PUBLIC_CLIENT, "LocalRun", "Pattern", "Processor", "Socket", "Trace")
 _CANVASES = ("funnel", "parallel", "pipeline", "segment")
 _PUBLIC_ERRORS = ("CallFailed", "FlowError", "TimedOut")
 
@@ -167,7 +168,7 @@ class Unmarked(types.ModuleType):
         module: Any = cls(spec.name)
         module.Route = Route
         if spec.name == "flowctl":
-            module.__all__ = [*_PORTABLE, *_CLIENT, *_CANVASES, *_PUBLIC_ERRORS, "Route"]
+            module.__all__ = [*_PORTABLE, *_PUBLIC_CLIENT, *_CANVASES, *_PUBLIC_ERRORS, "Route"]
         if spec.name == "flowctl.client":
             module.__all__ = [*_CLIENT, *_CANVASES]
         if spec.name == _KOMBU_PLUGIN:

@@ -76,4 +76,5 @@ from {package} import *
 print(*dir())
 """
     names = subprocess.check_output([sys.executable, "-I", "-S", "-c", program], text=True).split()
-    assert set(importlib.import_module(package).__all__) - set(names) <= {"__version__"}
+    imported = {name for name in names if not name.startswith("__")} - {"runpy"}
+    assert imported == set(importlib.import_module(package).__all__) - {"__version__"}
