@@ -59,7 +59,11 @@ def set_(
     ] = "",
     at: Annotated[
         str,
-        typer.Option("--at", help="Call the task once at this time, such as 2027-01-31T06:00Z."),
+        typer.Option(
+            "--at",
+            help="Call the task once at this time, such as 2027-01-31T06:00Z. A time without an "
+            "offset is local time, unless --timezone or the schedule names a zone.",
+        ),
     ] = "",
     payload: Annotated[str, typer.Option("--payload", help="JSON to send (default: null).")] = "",
     zone: Annotated[

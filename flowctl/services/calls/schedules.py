@@ -38,7 +38,7 @@ from flowctl.model.networks.stored_schedules import (
     id_in,
 )
 from flowctl.model.summaries import ScheduleRow
-from flowctl.planning.schedule import due_text
+from flowctl.planning.schedule import due_text, zone_of
 from flowctl.portable.celery.names import BEAT_PROCESSOR
 from flowctl.services import change_log
 from flowctl.services.calls import calls, keyed_schedules, schedule_list
@@ -157,13 +157,15 @@ def put(
             remedy="give a cron expression, --every or --at",
         )
     desired = old or Schedule()
+    if timezone:
+        desired = replace(desired, timezone=timezone)
     if times is not None:
-        desired = replace(desired, cron=times.cron, every=times.every, at=_with_offset(times.at))
+        desired = replace(desired, cron=times.cron, every=times.every, at=times.at)
+        is_local = not timezone and desired.timezone == "UTC"
+        desired = replace(desired, at=_with_offset(desired, is_local=is_local))
         _refuse_past(desired, control.clock.now())
     if payload:
         desired = replace(desired, payload=calls.json_payload(payload).body.decode())
-    if timezone:
-        desired = replace(desired, timezone=timezone)
     if catchup is not None:
         desired = replace(desired, catchup=catchup)
     if overlap is not None:
@@ -233,16 +235,15 @@ def _present_row(control: Control, address: str) -> ScheduleRow:
     return schedule_list.rows_of(control, [stored])[0]
 
 
-def _with_offset(text: str) -> str:
-    """Add the local offset to a time without one.
-
-    The scheduler may be in another time zone.
-    """
+def _with_offset(schedule: Schedule, *, is_local: bool) -> str:
+    """Return `at` with a UTC offset, by default that of the schedule's zone or of local time."""
     try:
-        at = datetime.fromisoformat(text)
+        at = datetime.fromisoformat(schedule.at)
     except ValueError:
-        return text
-    return text if at.tzinfo else at.astimezone().isoformat()
+        return schedule.at
+    if at.tzinfo:
+        return schedule.at
+    return (at.astimezone() if is_local else at.replace(tzinfo=zone_of(schedule))).isoformat()
 
 
 def _refuse_past(schedule: Schedule, now: datetime) -> None:
