@@ -67,3 +67,17 @@ def test_events_from_the_shell_and_over_http(cluster: Cluster) -> None:
         api.stop()
     assert json.loads(cluster.flowctl("call", "dun", '"INV-2"')) == "paid 2"
     until(lambda: not waits(cluster), "nothing waits")
+
+
+def test_a_repeat_of_a_queued_event_warns_if_a_second_step_waits(cluster: Cluster) -> None:
+    def warns(invoice: str) -> bool:
+        done = cluster.invoke("send", "paid", json.dumps({"invoice": invoice, "amount": "1"}))
+        assert done.returncode == 0, done.stderr
+        return "equals the earlier event" in done.stderr
+
+    for invoice in ("once", "twice", "twice"):
+        cluster.flowctl("send", "dun", json.dumps(invoice))
+    until(lambda: waits(cluster) == {"event": 3}, "all wait")
+    cluster.flowctl("stop", "events", "--wait")
+    assert [warns("once"), warns("once")] == [False, False]
+    assert [warns("twice"), warns("twice")] == [False, True]

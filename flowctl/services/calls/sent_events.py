@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 
 from msgspec import structs
@@ -55,13 +55,18 @@ def _warn_of_awaited_repeats(
     """Warn of repeats that a step would have received if they had been meant as further events."""
     traffic = control.store.traffic
     _, waits = socket_pair(socket.queue)
-    for call in traffic.calls.ended_calls(list(events)):
-        name = field_paths.text_at(socket.spec.named_by, Value(events[call.id].body))
-        if stored_calls.count_held(
-            control, HeldQuery(socket=waits, reason=HoldReason.EVENT, partition=name)
-        ):
+    ended = {call.id for call in traffic.calls.ended_calls(list(events))}
+    under_way: Collection[CallId] = ()
+    with suppress(StateDenied):  # for accounts with hidden payloads
+        under_way = traffic.keys.recorded_inputs(socket.network, sorted(events.keys() - ended))
+    for event_id in sorted({*ended, *under_way}):
+        name = field_paths.text_at(socket.spec.named_by, Value(events[event_id].body))
+        query = HeldQuery(socket=waits, reason=HoldReason.EVENT, partition=name)
+        waiting = sum(row.count for row in stored_calls.count_held(control, query))
+        # An earlier event that is still under way will end one of the waits.
+        if waiting > (0 if event_id in ended else 1):
             send_warnings.warn(
-                f"the event equals the earlier event {call.id} of {socket.name}, so the step that "
+                f"the event equals the earlier event {event_id} of {socket.name}, so the step that "
                 "waits now does not receive it; if equal values are separate events, give each "
                 "send a key"
             )

@@ -168,6 +168,11 @@ class ReusedKeys(Repository):
         """Record the inputs of calls that have none on record; return those of the others."""
         return note_inputs(self.database, network, inputs, delay)
 
+    @reading
+    def recorded_inputs(self, network: str, ids: Sequence[CallId]) -> Fingerprints:
+        """Return the inputs of those of these calls that were sent before."""
+        return _recorded_inputs(self.database, network, ids)
+
     @telemetry_writing
     def replace_inputs(self, network: str, inputs: Fingerprints) -> None:
         """Record the inputs with which calls run."""
@@ -185,9 +190,13 @@ def note_inputs(
     """Do the same as `ReusedKeys.note_inputs` in the present transaction."""
     rows = _entries(database, network, inputs, delay)
     new = upsert(database, "task_entry", _ENTRY, rows, "ON CONFLICT DO NOTHING")
+    return _recorded_inputs(database, network, [id_ for id_ in inputs if _INPUT + id_ not in new])
+
+
+def _recorded_inputs(database: Database, network: str, ids: Sequence[CallId]) -> Fingerprints:
     row = TaskEntryRow
     recorded = Fingerprints()
-    for chunk in chunks([_INPUT + id_ for id_ in inputs if _INPUT + id_ not in new]):
+    for chunk in chunks([_INPUT + id_ for id_ in ids]):
         where = row.network == network, row.id.in_(chunk)
         for entry_id, text in select(database, [row.id, row.body], *where):
             recorded[CallId(entry_id.removeprefix(_INPUT))] = Fingerprint.read(text)
