@@ -38,6 +38,7 @@ from flowctl.model.cluster.extensions import SchedulerExtensions
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.networks.flow import Processor, Socket
+from flowctl.model.networks.nodes import HOLDING
 from flowctl.model.networks.schedule import Catchup
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.planning import extension_findings, findings, rollout_reports, socket_state
@@ -253,10 +254,16 @@ class AlertMonitor:
 
     def _queues(self, model: CachedFlows, depths: Mapping[QueueName, Depth]) -> Readings:
         now = self._control.clock.monotonic()
-        histories = {
-            name: self._histories.get(name, DepthHistory()).add(depth.waiting, now)
-            for name, depth in depths.items()
+        # More runs that wait for a person or an event do not mean that workers fall behind.
+        holding = {
+            (processor.network, processor.name)
+            for processor in model.processors
+            if processor.spec.type in HOLDING
         }
+        histories = {}
+        for name, depth in depths.items():
+            backlog = depth.ready if model.consumers.get(name) in holding else depth.waiting
+            histories[name] = self._histories.get(name, DepthHistory()).add(backlog, now)
         self._histories = histories
         return dict(
             pair for spec in model.queues for pair in queue_readings(spec, depths, histories, now)

@@ -21,6 +21,7 @@ from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.networks.flow import SocketSpec, Track
 from flowctl.model.networks.limits import Batch, PartitionLimit, Rate
+from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import CallStatus, DeploymentStatus, Desired, WorkerStatus
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
@@ -283,6 +284,27 @@ def test_held_calls_count_only_if_they_wait_for_other_calls(
     if is_running:
         site.run_call()
     assert site.seconds_to_alert(600) == expected
+
+
+@pytest.mark.parametrize(
+    ("spec", "place", "has_alert"),
+    [
+        ({}, "held", True),
+        ({"type": ProcessorType.APPROVAL}, "held", False),
+        ({"type": ProcessorType.EVENT}, "held", False),
+        ({"type": ProcessorType.EVENT}, "ready", True),
+    ],
+)
+def test_open_approvals_and_waits_are_no_growing_queue(
+    open_site: Open, spec: dict[str, Any], place: str, has_alert: bool
+) -> None:
+    site = open_site(**spec)
+    for count in range(30):
+        site.depth = Depth(**{place: count})
+        site.monitor.run(site.control.clock.now())
+        site.control.clock.pass_(30)
+    rules = {alert.rule for alert in alerts.list_alerts(site.control)}
+    assert ("queue-growing" in rules) is has_alert
 
 
 def test_a_rate_limit_adds_its_interval(open_site: Open) -> None:
