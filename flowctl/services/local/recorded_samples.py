@@ -26,7 +26,6 @@ from flowctl.model.states import CallStatus
 from flowctl.portable.formats.references import full_size, ids_in
 from flowctl.services.calls import schedules
 from flowctl.services.control import Control
-from flowctl.services.networks import renamed_queues
 from flowctl.services.records import call_pages
 from flowctl.services.values import transfers
 from flowctl.services.values.stores import current_store
@@ -41,29 +40,18 @@ def choose(
     control: Control, network: str, socket: str, since: datetime, size: int
 ) -> tuple[list[Call], int]:
     """Return a sample of the calls that a socket ran, also under former names, and their number."""
-    samples = [
-        control.store.call_samples.draw(
-            CallFilter(
-                network=network,
-                processor=processor_of(SocketName(name)),
-                socket=name,
-                since=since,
-                status=(CallStatus.FINISHED, CallStatus.FAILED),
-            ),
-            size,
-        )
-        for name in renamed_queues.with_former(control, network, [socket])
-    ]
-    # Each name gets its share of every beginning of the list, as a time limit may cut it.
-    ranked = sorted(
-        ((number + 0.5) / max(1, sample.total), call.id)
-        for sample in samples
-        for number, call in enumerate(sample.calls)
+    which = CallFilter(
+        network=network,
+        processor=processor_of(SocketName(socket)),
+        socket=socket,
+        since=since,
+        status=(CallStatus.FINISHED, CallStatus.FAILED),
     )
-    ids = [call_id for _, call_id in ranked[:size]]
+    sample = control.store.call_samples.draw(which, size)
+    ids = [call.id for call in sample.calls]
     ended = control.store.traffic.calls.ended_calls(ids)
     calls: dict[str, Call] = {call.id: call for call in ended}
-    return [calls[name] for name in ids if name in calls], sum(sample.total for sample in samples)
+    return [calls[name] for name in ids if name in calls], sample.total
 
 
 class SampleWriter:

@@ -16,8 +16,8 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.local_run import SocketInputs
 from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control
-from flowctl.services.local import local
-from flowctl.services.networks import recipe_reading, recipes
+from flowctl.services.local import local, recorded_samples
+from flowctl.services.networks import recipe_reading, recipes, renaming
 from tests import stores
 from tests.command import Command
 
@@ -195,6 +195,30 @@ def test_nothing_to_try_is_no_success(control: Control, flowctl: Command, tmp_pa
     assert flowctl("plan", recipe, "--against", "").code == exit_codes.USAGE
     done = flowctl("plan", recipe, "--against", "24h", "--socket", "p.mial")
     assert (done.code, 'did you mean "p.mail"' in done.err) == (exit_codes.NOT_FOUND, True)
+
+
+@pytest.mark.slow
+def test_calls_under_former_names_are_sampled_once(control: Control, tmp_path: Path) -> None:
+    since = control.clock.now()
+
+    def call_in(processor: str) -> None:
+        spec = {"source": {"code": "def f(x): return x"}, "sockets": {"f": {}}}
+        file = tmp_path / "shop.yaml"
+        file.write_text(json.dumps({"network": "shop", "processors": {processor: spec}}))
+        given = SocketInputs(socket=f"{processor}.f", payloads=(calls.json_payload("1"),))
+        local.execute(control, recipe_reading.read(str(file))[0], [given])
+
+    def sample(network: str, socket: str) -> tuple[list[str], int]:
+        chosen, total = recorded_samples.choose(control, network, socket, since, 10)
+        return sorted(call.socket for call in chosen), total
+
+    call_in("a")
+    call_in("b")
+    after_move = sample("shop", "b.f")
+    renaming.rename_processor(control, "shop/b", "c")
+    after_renaming = sample("shop", "c.f")
+    renaming.rename_network(control, "shop", "store")
+    assert [after_move, after_renaming, sample("store", "c.f")] == 3 * [(["a.f", "b.f"], 2)]
 
 
 COMPOSING = """
