@@ -66,6 +66,7 @@ class SingleCalls(LocalQueue):
         self.sockets = {socket.name: socket for socket in self.runner.assignment.sockets}
         keys = str(control.settings.secret_keys)
         self.mask = Mask(executor_variables(self.runner.assignment, keys).secrets)
+        self._moved = run_request.comparison.moved if run_request.comparison else {}
         self._outcomes: dict[str, CallEnd] = {}
         self._limit_of_calls = self._batch_end = 0.0
         self._failed: CallEnd | None = None
@@ -105,7 +106,7 @@ class SingleCalls(LocalQueue):
         """Drop what a running task of Celery has sent."""
 
     def outputs(self, outcome: CallEnd) -> Outputs:
-        """Return all that a call produced.
+        """Return all that a call produced; sockets that the plan moves have their new names.
 
         Raises:
             TooLarge: it is over `MAX_VALUE`.
@@ -115,7 +116,7 @@ class SingleCalls(LocalQueue):
         values = outcome.outputs or ()
         sent = [
             {
-                "to": send.socket,
+                "to": self._moved.get(send.socket, send.socket),
                 "arguments": self._decode_arguments(send.arguments),
                 **{key: getattr(send, key) for key in ("key", "delay", "priority", "lifetime")},
             }
@@ -125,7 +126,7 @@ class SingleCalls(LocalQueue):
         program = decoding.decode(outcome.result.body, Composed).program if is_composition else None
         return {
             RESULT: None if is_composition else self.decode(outcome.result),
-            **composition_outlines.outputs_of(program, self._decode_arguments),
+            **composition_outlines.outputs_of(program, self._decode_arguments, self._moved),
             YIELDED: [self.decode(value) for value in values],
             "(plugs)": [value.plug for value in values if value.plug],
             "(routes)": sorted(outcome.routes or ()),

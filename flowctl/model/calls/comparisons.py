@@ -54,6 +54,8 @@ class ComparisonRequest(Struct, frozen=True, kw_only=True):
     """The settings of the home with the applied code, as variables; empty if there is none."""
     findings: str
     """The file that gets a line for each `CallFinding` and `SocketNote`."""
+    moved: dict[str, str]
+    """The new name of each socket that the plan moves to another processor, by old name."""
 
 
 class Effect(StrEnum):

@@ -49,6 +49,7 @@ from flowctl.model.networks.naming import nearest
 from flowctl.planning import comparison_totals
 from flowctl.recipe.changes import changed_functions
 from flowctl.recipe.changes.changed_functions import socket_of
+from flowctl.recipe.changes.renames import moves
 from flowctl.services import task_lookup
 from flowctl.services.control import Control
 from flowctl.services.local import local, private_instances, recorded_samples, run_recipe
@@ -278,6 +279,7 @@ class _Network:
                 samples=tuple(self._write(socket, homes, folder) for socket in sockets),
                 applied_home=homes[1].settings.environment() if homes[1:] else {},
                 findings=str(file),
+                moved=moves(self._plan.changes),
             ),
         )
         reader = _Findings(file, sockets, f"{processor}: building and loading the code")

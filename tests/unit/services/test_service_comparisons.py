@@ -277,3 +277,48 @@ def test_a_returned_composition_is_compared_in_steps(
         "(steps).merge[].delay": ("null", '"5s"'),
         "(deadlines)[]": ('"10m"', '"2m"'),
     }
+
+
+MOVING = """
+from flowctl import App, Composition
+
+app = App("shop")
+
+@app.task(processor="{processor}")
+def inc(n: int) -> int: return n + 1
+
+@app.task(pure=True)
+def compose(n: int) -> Composition[int]: return inc.s({argument}) | inc
+
+@app.task(pure=True)
+def send(n: int) -> None: inc.send({argument})
+"""
+
+
+@pytest.mark.slow
+def test_the_move_of_a_called_task_is_no_difference(
+    control: Control, flowctl: Command, tmp_path: Path
+) -> None:
+    def version(processor: str, argument: str) -> str:
+        (tmp_path / "app").mkdir(exist_ok=True)
+        code = MOVING.format(processor=processor, argument=argument)
+        (tmp_path / "app/steps.py").write_text(code)
+        source = {"project": "app", "module": "steps", "dependencies": "none"}
+        sockets = {"tasks": {"compose": {"pure": True}, "send": {"pure": True}}}
+        sockets.setdefault(processor, {})["inc"] = {}
+        processors = {
+            name: {"source": source, "typed": True, "sockets": sockets[name]} for name in sockets
+        }
+        recipe = tmp_path / "shop.yaml"
+        recipe.write_text(json.dumps({"network": "shop", "processors": processors}))
+        return str(recipe)
+
+    names = "tasks.compose", "tasks.send"
+    payloads = calls.json_payload("1"), calls.json_payload("-1")
+    given = [SocketInputs(socket=name, payloads=payloads) for name in names]
+    local.execute(control, recipe_reading.read(version("tasks", "n"))[0], given)
+    done = flowctl("plan", version("other", "abs(n)"), "--against", "24h", "-o", "json")
+    found = {s["socket"]: s for s in done.json["items"][0]["against"]["sockets"]}
+    assert [counts(found[name]) for name in names] == 2 * [{"same": 1, "different": 1}]
+    fields = [group["name"] for name in names for group in found[name]["fields"]]
+    assert fields == ['(steps)["other.inc"][].arguments.n', "(sent)[].arguments.n"]
