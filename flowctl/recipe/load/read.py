@@ -14,6 +14,7 @@ import unicodedata
 from collections.abc import Iterator
 from typing import Any
 
+from flowctl.base.text.formatting import first_of
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.document import (
     KeyValue,
@@ -147,7 +148,8 @@ def _read_record(kind: RecordKind, node: Node, path: str, notes: Notes) -> dict[
     if _is_nothing(node):
         node = MappingNode(node.position, (), 1, 1)
     if not isinstance(node, MappingNode):
-        notes.add(path, f"expected a mapping, found {name_of(node)}", position=node.position)
+        hint = f"known keys: {first_of([key.name for key in kind.keys], 12)}"
+        notes.add(path, f"expected a mapping, found {name_of(node)}", hint, position=node.position)
         return None
     values = _read_keys(kind, node, path, notes)
     for key in kind.keys:

@@ -45,6 +45,12 @@ def test_record_reports_missing_unknown_and_invalid_keys() -> None:
     )
 
 
+def test_record_lists_its_keys_for_a_value_that_is_not_a_mapping() -> None:
+    notes = Notes()
+    read(MapOf(scalars.NAMED, PAIR), compose("k: 1", notes), "", notes)
+    assert [problem.remedy for problem in notes.problems] == ["known keys: left, right"]
+
+
 def test_list_keeps_the_positions_of_invalid_items() -> None:
     assert outcome(ListOf(scalars.whole(0)), "[1, x, 3]") == (
         (1, None, 3),
