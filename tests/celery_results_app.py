@@ -33,6 +33,13 @@ def add(x, y):
 
 
 @app.task
+def add_in(network):
+    other = Celery(broker="flowctl://", set_as_current=False)
+    other.conf.broker_transport_options = {"network": network}
+    return other.send_task(add.name, (1, 2)).id
+
+
+@app.task
 def total(numbers):
     return sum(numbers)
 

@@ -55,10 +55,20 @@ def _calling_application() -> Any:
     return None
 
 
+def _counting_application(app: Any) -> Any:
+    """Return the application that stores the size of the chord whose part `app` is sending."""
+    frames = (frame for frame, _ in walk_stack(sys._getframe()))  # noqa: SLF001
+    groups = (frame for frame in frames if frame.f_code.co_qualname == "group._apply_tasks")
+    return next((frame.f_locals["app"] for frame in groups), app)
+
+
 def _refuse_other_network(task: str, network: str, chord_network: str) -> None:
     """Refuse a part of a chord that another network would count: it would never complete."""
     if network != chord_network:
-        remedy = f'send the chord with broker_transport_options = {{"network": "{network}"}}'
+        remedy = (
+            "use only the tasks of one application, and name that application with "
+            f'broker_transport_options = {{"network": "{network}"}}'
+        )
         message = (
             f"{task} runs in network {network}, so it cannot be part of a chord of {chord_network}"
         )
@@ -128,7 +138,8 @@ class Channel(channel.Channel):
         socket = CLUSTER.socket(app, message.queue, message.task)
         delay = message.delay()
         if "chord" in entry and isinstance(app.backend, RecordBackend):
-            _refuse_other_network(message.task, socket.network, CLUSTER.network(app))
+            chord_network = CLUSTER.network(_counting_application(app))
+            _refuse_other_network(message.task, socket.network, chord_network)
         payload = Payload(_encode(message.value).encode(), ARGUMENTS)
         (payload,) = calls.sendable(control, socket.network, [payload], socket.name)
         root = entry.get("root_id")

@@ -269,12 +269,29 @@ def test_two_applications_in_one_process_keep_their_networks(apply: Callable[...
     assert chosen.get(TIMEOUT) == 3
     assert left.AsyncResult("daily").state == "PENDING"
     part = left.signature(f"{MODULE}.add", (1, 2))
+
+    @right.task(name=f"{MODULE}.add", shared=False)
+    def add_of_right(x, y):
+        return x + y
+
+    mixed = [part, add_of_right.s(3, 4)]
+    with pytest.raises(Refused, match="network right, so it cannot be part of a chord of left"):
+        chord(mixed, left.signature(f"{MODULE}.total"), app=left).delay()
     with pytest.MonkeyPatch.context() as patch:  # as if only the other application had the task
         patch.setattr(
             applications, "_networks_with_task", lambda _all, task, _home: ["right"] if task else []
         )
         with pytest.raises(Refused, match="cannot be part of a chord of left"):
             chord([part, part], left.signature(f"{MODULE}.total"), app=left).delay()
+
+
+def test_a_task_cannot_send_with_the_object_of_another_app(apply: Callable[..., None]) -> None:
+    app = sender(apply, "relay", result_backend="flowctl://")
+    for own_name in ("", "relay", "canvases"):
+        task_id = app.send_task(f"{MODULE}.add_in", (own_name,)).get(TIMEOUT)
+        assert app.AsyncResult(task_id).get(TIMEOUT) == 3
+    with pytest.raises(RuntimeError, match="names the app billing, but a task reaches only"):
+        app.send_task(f"{MODULE}.add_in", ("billing",)).get(TIMEOUT)
 
 
 def test_another_backend_is_kept(apply: Callable[..., None], tmp_path: Path) -> None:

@@ -22,7 +22,7 @@ from flowctl.portable.celery.command_lines import application_of
 from flowctl.portable.celery.entries import CHORD_TASK, FAILURE_TASK
 from flowctl.portable.celery.loading import load
 from flowctl.portable.celery.messages import as_arguments
-from flowctl.portable.celery.names import APPLICATION_PREFIX, OTHER_TASKS
+from flowctl.portable.celery.names import APPLICATION_PREFIX, OTHER_TASKS, name_of
 from flowctl.portable.celery.pools import pool_of
 
 from .. import greenlets
@@ -42,6 +42,10 @@ from .worker import LOG_LEVEL, Worker
 _OWN_TASKS = (beat.TASK, CHORD_TASK, FAILURE_TASK)
 _received_log = logging.getLogger("celery.worker.strategy")
 _current: ContextVar[TaskRun | None] = ContextVar("flowctl_celery_task", default=None)
+
+
+def _named_network(app: Any) -> str:
+    return app.conf.broker_transport_options.get("network") or ""
 
 
 class CeleryApplication(Application):
@@ -90,12 +94,27 @@ class CeleryApplication(Application):
 
     def _prepare(self, app: Any) -> None:
         if not self._host.is_shared:  # the applications of a test are left alone
-            connect_applications(self.running)
+            connect_applications(self._running_for)
         transport.install(app, self.running)
         self.has_backend = results.install(app, self._stored)
         created_at = datetime.fromisoformat(self._host.setup["created_at"])
         self._records = beat.Records(ExecutorBackend(app, self._stored), created_at)
         beat.register(app, self._records, lambda: self.running("send").outbox.raise_refusal())
+
+    def _running_for(self, app: Any, purpose: str) -> TaskRun:
+        """Return the running call, unless a `Celery` object is meant for another network."""
+        run = self.running(purpose)
+        named = _named_network(app)
+        place = self._host.setup["place"]
+        original, _, _environment = place["network"].partition("--")
+        in_code = _named_network(self.app), name_of(self.app.main or "")
+        if named and named not in (place["network"], place["home"], original, *in_code):
+            raise RuntimeError(
+                f"cannot {purpose}: this Celery object names the app {named}, but a task reaches "
+                f"only its own app, {place['network']}; put both tasks into one application, "
+                "or call the other app over HTTP"
+            )
+        return run
 
     def _limit_of_worker(self, name: str, options: dict[str, Any]) -> float:
         """Return an option or else its setting, which only Celery 5.7 copies to the tasks."""

@@ -7,6 +7,7 @@ The class is patched, because the code may create objects at any time. This also
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from celery import Celery, _state
@@ -28,23 +29,26 @@ class _Guest:
 
 def connect_guests(outbox: Callable[[str], Outbox]) -> None:
     """Connect the applications for calls that have only an outbox."""
-    connect_applications(lambda purpose: _Guest(outbox(purpose)))
+    connect_applications(lambda _app, purpose: _Guest(outbox(purpose)))
 
 
-def connect_applications(running: Callable[[str], transport.Sender]) -> None:
-    """Give applications the transport and the backend of executors at their first use."""
+def connect_applications(running: Callable[[Any, str], transport.Sender]) -> None:
+    """Give applications the transport and the backend of executors at their first use.
+
+    `running` returns the running call for an application and a purpose.
+    """
     connect = Celery._connection  # noqa: SLF001
     get_backend = Celery._get_backend  # noqa: SLF001
 
     def connection(app: Any, *args: Any, **options: Any) -> Any:
         if "Connection" not in vars(app.amqp) and uses_flowctl(app):
-            transport.install(app, running)
+            transport.install(app, partial(running, app))
         return connect(app, *args, **options)
 
     def backend(app: Any) -> Any:
         if other_backend(app) or not uses_flowctl(app):
             return get_backend(app)
-        return ExecutorBackend(app, lambda: running("use the result backend").stored)
+        return ExecutorBackend(app, lambda: running(app, "use the result backend").stored)
 
     Celery._connection = connection  # noqa: SLF001
     Celery._get_backend = backend  # noqa: SLF001
