@@ -307,6 +307,18 @@ def write(folder: Path, processors: dict[str, Any], plugs: list[Any] | None = No
     return str(file)
 
 
+@pytest.mark.slow
+def test_a_further_run_in_the_same_home_has_the_new_code(tmp_path: Path, flowctl: Command) -> None:
+    project = tmp_path / "project"
+    project.mkdir()
+    source = {"project": str(project), "module": "main"}
+    file = write(tmp_path, {"a": {"source": source, "sockets": {"f": "f"}}})
+    for summand in (3, 100):
+        (project / "main.py").write_text(f"def f(x): return x + {summand}\n")
+        done = flowctl.ok("run", file, "--here", "-i", "a.f=1", "-o", "json")
+        assert done.json["results"] == {"a.f": [1 + summand]}
+
+
 def test_delays_are_skipped_and_completion_is_reported(tmp_path: Path, flowctl: Command) -> None:
     file = write(
         tmp_path,

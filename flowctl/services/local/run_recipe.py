@@ -154,10 +154,10 @@ def _has_schedules(spec: NetworkSpec) -> bool:
     return any(socket.schedule for processor in spec.processors for socket in processor.sockets)
 
 
-def apply(control: Control, recipe: recipe_reading.Recipe) -> None:
+def apply(control: Control, recipe: recipe_reading.Recipe, origin: Origin = Origin.EDIT) -> None:
     """Apply a recipe to a private instance, which shows no warnings of plans; see `prepare`."""
     # An edit would start the schedules of a copy.
-    origin = Origin.RECIPE if control.environment else Origin.EDIT
+    origin = Origin.RECIPE if control.environment else origin
     recipes.apply(
         control, recipes.plan(control, prepare(control, recipe), origin=origin, warns=False)
     )
@@ -204,7 +204,7 @@ def execute(
     """
     began = control.clock.monotonic()
     recipe = recipes.as_copy(control, recipe)
-    apply(control, recipe)
+    _load_present_code(control, recipe, timeout)
     inputs = feeds(recipe.spec, given)
     run_id = RunId(new_id())
     for socket_inputs in inputs:
@@ -225,6 +225,18 @@ def execute(
             raise
     seconds = control.clock.monotonic() - began
     return read_results(control, recipe.spec, run_id, seconds, given)
+
+
+def _load_present_code(control: Control, recipe: recipe_reading.Recipe, timeout: float) -> None:
+    """Apply a recipe; if the home has the network already, wait until the former code is gone."""
+    before = health.before(control, recipe.spec.name)
+    if not before.versions:
+        apply(control, recipe)
+        return
+    apply(control, recipe, Origin.RECIPE)  # an edit would keep the snapshot or commit
+    now = health.before(control, recipe.spec.name).versions
+    if changed := [key for key in now if before.versions.get(key, now[key]) != now[key]]:
+        health.await_processors(control, changed, since=before, timeout=timeout)
 
 
 def _send(control: Control, address: str, payloads: Sequence[Payload], run_id: RunId) -> None:
