@@ -41,7 +41,7 @@ def apply(
         recipe.write_text(json.dumps({"network": network, "processors": {"celery": processor}}))
         cluster.flowctl("apply", str(recipe), "--wait")
 
-    cluster = start_cluster(request, slots=16)
+    cluster = start_cluster(request, slots=24)
     try:
         with pytest.MonkeyPatch.context() as patch:
             patch.syspath_prepend(project)
