@@ -32,6 +32,18 @@ def new_id() -> str:
     return f"{clock.era() % 16**ERA:0{ERA}x}{random_digits()[ERA:]}"
 
 
+def suggest_id(unknown: str) -> str:
+    """Return the ID that differs from a text only in hyphens and case; empty if there is none.
+
+    Celery prints the ID of a call as a UUID.
+
+    >>> suggest_id("D9078DA5-9915-40a0-bfa1-392c7bde42ed"), suggest_id("d9078da5-9915")
+    ('d9078da5991540a0bfa1392c7bde42ed', '')
+    """
+    digits = unknown.replace("-", "").lower()
+    return digits if digits != unknown and is_id(digits) else ""
+
+
 def was_made_before(id_: str, moment: datetime, seconds: float) -> bool:
     """Return whether `new_id` made an ID in so many seconds before a moment.
 

@@ -29,6 +29,7 @@ from flowctl.base.text.terminal_text import final_text, without_sequences
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
+from flowctl.model.ids import suggest_id
 from flowctl.model.networks.naming import nearest
 from flowctl.model.networks.short_names import shortest_names
 from flowctl.services import object_names
@@ -412,7 +413,7 @@ def unknown_name_error(
     for name in unmatched:
         if not any(_is_named(other, [name]) for other in known):
             tasks = shortest_names(control.store.flows.processors(control.settings.network))
-            near = nearest(name, [*known, *tasks.values()])
+            near = suggest_id(name) or nearest(name, [*known, *tasks.values()])
             return NotFound("log", name, near=near, remedy="flowctl ls processors, or flowctl logs")
     return None
 

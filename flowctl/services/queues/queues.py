@@ -46,6 +46,7 @@ from flowctl.model.calls.messages import Message
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Shift
 from flowctl.model.cluster.queue_requests import page_after
+from flowctl.model.ids import suggest_id
 from flowctl.model.networks.flow import Plug, Socket, Topology
 from flowctl.model.networks.naming import nearest, resolve_target, with_queue
 from flowctl.model.summaries import QueueRow
@@ -512,7 +513,8 @@ def full_ids(control: Control, queue: QueueName, ids: Sequence[str]) -> list[str
             else [name for name in present if name.startswith(requested_id)]
         )
         if not matches:
-            raise NotFound("message", requested_id, remedy=f"flowctl queue peek {queue}")
+            remedy = f"flowctl queue peek {queue}"
+            raise NotFound("message", requested_id, near=suggest_id(requested_id), remedy=remedy)
         if len(matches) > 1:
             raise InvalidInput(f"{len(matches)} messages begin with {requested_id}")
         whole_ids += matches

@@ -26,7 +26,7 @@ from flowctl.model.calls.inputs import restore
 from flowctl.model.calls.messages import OMITTED
 from flowctl.model.calls.values import HIDDEN, MAX_LISTED_INPUT, Value
 from flowctl.model.cluster.retention import NO_LETTERS, DeadLetterSockets
-from flowctl.model.ids import CallId, RunId
+from flowctl.model.ids import CallId, RunId, suggest_id
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
 from flowctl.portable.formats.references import MARK
@@ -90,7 +90,7 @@ class Calls(Repository):
         if not rows and id_or_prefix:
             rows = read((CallRow.id >= id_or_prefix) & (CallRow.id < id_or_prefix + "\U0010ffff"))
         if not rows:
-            raise NotFound("call", id_or_prefix)
+            raise NotFound("call", id_or_prefix, near=suggest_id(id_or_prefix))
         if len(rows) > 1:
             raise InvalidInput(
                 f'several calls begin with "{id_or_prefix}"', remedy="use a longer prefix"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
+from uuid import UUID
 
 import pytest
 
@@ -35,3 +36,24 @@ def test_queued_call_is_found_by_its_id(tmp_path: Path) -> None:
     for words in (["show", "call"], ["trace"], ["result"]):
         unknown = command(*words, new_id())
         assert (unknown.code, "not found" in unknown.err) == (4, True), unknown
+        assert "did you mean" not in unknown.err
+
+
+@pytest.mark.slow
+def test_an_id_with_hyphens_leads_to_the_id_of_the_call(tmp_path: Path) -> None:
+    command = Command(tmp_path / "home")
+    command.ok("apply", "-", "-y", stdin=RECIPE)
+    call_id = command.ok("-q", "send", "p.f", "1").out.strip()
+    for words in (
+        "show call",
+        "trace",
+        "result",
+        "cancel",
+        "errors retry",
+        "logs",
+        "wait run --timeout 0.1s",
+        "queue rm -y p.f",
+    ):
+        answer = command(*words.split(), str(UUID(call_id)))
+        assert answer.code, answer
+        assert f'did you mean "{call_id}"?' in answer.err, answer
