@@ -6,7 +6,8 @@ value at `()`, and `right` gets values at `(0,)` and `(1,)`: the join runs twice
 the same `left`.
 
 A position that lacks an argument fails, unless an absence explains that: then it is skipped. An
-absence that reports a failure skips the position in any case.
+absence at an outer position explains nothing if the argument has other values inside that position:
+the generator was too short. An absence that reports a failure skips the position in any case.
 """
 
 from __future__ import annotations
@@ -37,17 +38,21 @@ def pair(placed: Sequence[tuple[Position, Slot]], needs: Sequence[str]) -> list[
     """
     values: defaultdict[Position, list[Slot]] = defaultdict(list)
     absences = {reason: _Positions() for reason in Reason}
+    filled: defaultdict[str, _Positions] = defaultdict(_Positions)
     for position, slot in placed:
         if slot.message.content_type == ABSENT:
             absences[reason_of(slot.message)].add(position)
         else:
             values[position].append(slot)
+            filled[slot.argument].add(position)
     outer = {prefix for position in values for prefix in _prefixes(position)[:-1]}
     pairings: list[Pairing] = []
     for position in sorted(values.keys() - outer):
         slots = [slot for prefix in _prefixes(position) for slot in values.get(prefix, ())]
         missing = [name for name in needs if all(slot.argument != name for slot in slots)]
-        is_ended = bool(missing) and absences[Reason.NO_VALUE].touch(position)
+        is_ended = any(
+            absences[Reason.NO_VALUE].explain(position, filled[name]) for name in missing
+        )
         if is_ended or absences[Reason.FAILURE].touch(position):
             pairings.append(Pairing(slots, runs=False))
         elif missing:
@@ -95,3 +100,8 @@ class _Positions:
     def touch(self, position: Position) -> bool:
         """Return whether one of them is this position, or is around or inside it."""
         return position in self._around or not self._exact.isdisjoint(_prefixes(position))
+
+    def explain(self, position: Position, filled: _Positions) -> bool:
+        """Like `touch`, but an outer position counts only if nothing inside it is `filled`."""
+        outer = self._exact.intersection(_prefixes(position))
+        return position in self._around or not outer <= filled._around
