@@ -301,7 +301,6 @@ class Tickets:
             child_call_id(sender.id, f"{ABSENT} {collector.name} {reason.name} {label}", 0),
             Value(reason.value, ABSENT),
             plug=collector.name if collector.generator else "",
-            hops=sender.hops,
             gathers=self.scatters,
         )
         return Outgoing(queue=collector.queue, message=message)
