@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from msgspec import structs
 
 from flowctl.model.calls.call_events import BY_USER
-from flowctl.model.calls.canvas import Deadline, Step, node_id
+from flowctl.model.calls.canvas import Deadline, Guard, Step, node_id
 from flowctl.model.calls.messages import DEADLINE, Failure
 from flowctl.model.calls.pointers import Path, path_text, read_path
 from flowctl.model.ids import CallId
@@ -19,6 +19,7 @@ from flowctl.planning.canvas import (
     is_guarded_body,
     missed_deadline,
     parts_around,
+    pointer_of,
 )
 from flowctl.planning.canvas_transaction import CanvasChanges
 from flowctl.state.calls.canvas_closing import REASONS, omitting_canvas
@@ -158,14 +159,25 @@ class FailedParts:
         if isinstance(moves[-1], Break):
             return
         is_late = self._canvas.closing_kind(part) == AFTER_DEADLINE
-        self._forget(part, was_stopped=is_late or failure.reason == BY_USER.type)
+        was_stopped = is_late or failure.reason == BY_USER.type
+        fails_with_step = not (was_stopped or self._omits_caught_failure(part, cause))
+        self._forget(part, fails_with_step=fails_with_step)
         self._changes.touch(tree, part, owner)
         self._changes.follow(tree, moves, cause, owner)
 
-    def _forget(self, part: Path, *, was_stopped: bool) -> None:
-        """End the patterns of a part, and delete its state; in a stopped one no step has failed."""
+    def _omits_caught_failure(self, part: Path, cause: CallId) -> bool:
+        """Return whether a part is omitted for a failure that the handler `cause` has passed on."""
+        tree = self._tree
+        if pointer_of(tree, part).is_caught:
+            return False
+        where = [*inside(CanvasFailureRow, tree.id, part), CanvasFailureRow.call_id == cause]
+        rows = select(self._rows.database, [CanvasFailureRow.path], *where)
+        return any(isinstance(at(tree.program, read_path(text) or ()), Guard) for (text,) in rows)
+
+    def _forget(self, part: Path, *, fails_with_step: bool) -> None:
+        """End the patterns of a part, and delete its state."""
         id_ = self._tree.id
-        has_failed = self._tree.is_composition and not was_stopped
+        has_failed = self._tree.is_composition and fails_with_step
         status = CallStatus.FAILED if has_failed else CallStatus.CANCELLED
         self._rows.end_patterns(id_, part, status, self._changes.now)
         for table in (CanvasFailureRow, CanvasNodeRow, CanvasSlotRow):
