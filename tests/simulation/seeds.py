@@ -111,7 +111,7 @@ TESTED = (
     Seeds("delayed-histories", SERIES["histories"], (34, 817, 971)),
     # These once broke a law.
     Seeds("cyclic-steps", SERIES["workers"], (30,)),
-    Seeds("repaired-flows", SERIES["flows"], (358, 611, 5027), (3073, 19669)),
+    Seeds("repaired-flows", SERIES["flows"], (358, 611, 5027), (3073, 19669, 16541038)),
     Seeds("repaired-histories", _repaired_history, (23, 1006, 1007)),
     Seeds("undone-removals", SERIES["histories"], (4066,), (2678, 3543, 3661, 4312, 4864, 7562)),
     Seeds("lost-starts", SERIES["single-starts"], (), (1550, 2471, 2939, 3127, 3512, 4403, 4972)),
@@ -141,9 +141,11 @@ TESTED = (
         (433, 612, 1010, 1228, 2360, 2522, 3044),
         (1624, 2638, 2652, 2957, 3122, 3415, 3956, 200065),
     ),
-    Seeds("repaired-extensions", SERIES["extensions"], (136, 149), (145, 193, 196)),
-    Seeds("repaired-combined", SERIES["combined"], (), (25, 10958627, 10958633, 10958655)),
-    Seeds("repaired-combined-workers", SERIES["combined-workers"], (), (10958624,)),
+    Seeds("repaired-extensions", SERIES["extensions"], (136, 149), (145, 193, 196, 16541013)),
+    Seeds(
+        "repaired-combined", SERIES["combined"], (), (25, 10958627, 10958633, 10958655, 16541000)
+    ),
+    Seeds("repaired-combined-workers", SERIES["combined-workers"], (), (10958624, 16541042)),
     Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),
     Seeds("rare-histories", _rare_history, (480, 577, 646, 1470, 1718, 2604, 2991)),
     Seeds("rare-workers", SERIES["workers"], (), (37, 196)),

@@ -154,10 +154,10 @@ class SummaryLaws:
             yield "warning", call.id not in records.warned
 
     def _has_listed_step(self, call: Call) -> bool:
-        """Return whether `status` lists a step in place of the canvas of a recipe."""
+        """Return whether `status` lists a step, or its dead letter, in place of the composition."""
         records = self._records
-        canvas = {"start": call.id, "complete": call.parent}.get(call.socket.partition(".")[2])
-        for listed in records.unhandled:
+        canvas = call.parent if call.socket.endswith(".complete") else call.id
+        for listed in records.unhandled | (records.letters.keys() & records.calls.keys()):
             step = records.calls[listed]
             while pointer := read_pointer(step.canvas):
                 if pointer.canvas == canvas:
