@@ -26,6 +26,7 @@ from flowctl.services.calls import (
 from flowctl.services.calls.reported_failures import Advice
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
+from flowctl.services.queues import cancelled_runs
 
 
 def refuse_named(control: Control, calls: Sequence[Call], *, is_edited: bool) -> None:
@@ -79,7 +80,8 @@ def retriable(
     kinds = (
         (caught, "with caught failures"),
         (rejected, "of rejected approvals"),
-        (ended, "of cancelled runs"),
+        ([call for call in ended if not call.canvas], "of cancelled runs"),
+        ([call for call in ended if call.canvas], "of cancelled or finally failed compositions"),
         (gone, "of removed tasks"),
         (without_letter, "of waiting gathers or joins, whose dead letters are gone,"),
     )
@@ -188,7 +190,7 @@ def refuse_cancelled(control: Control, cancelled: Sequence[Call]) -> None:
         call = cancelled[0]
         replay_id = reported_failures.first_to_repeat(call)
         advice = replays.replay_advice(control, call, replay_id, "it again as a new run")
-        raise advice.as_refusal(f"{call.id} or its run was cancelled")
+        raise advice.as_refusal(cancelled_runs.describe_cause(call.id, is_step=bool(call.canvas)))
 
 
 def refuse_awaited_without_letter(calls: Sequence[Call]) -> None:

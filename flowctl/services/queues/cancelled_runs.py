@@ -41,11 +41,17 @@ def letters_to_send(
     if chosen and not sendable:
         call_id = chosen[0].id
         raise Refused(
-            f"{call_id} or its run was cancelled",
+            describe_cause(call_id, is_step=bool(chosen[0].canvas)),
             remedy=f"flowctl replay {call_id} runs it again as a new run, "
             f"and flowctl errors rm {call_id} deletes it",
         )
     return sendable[: limit or None]
+
+
+def describe_cause(call_id: str, *, is_step: bool) -> str:
+    """Return why a call cannot be retried; a final failure cancels steps as a user does."""
+    other_cause = ", or its composition has failed finally" if is_step else ""
+    return f"{call_id} or its run was cancelled{other_cause}"
 
 
 def describe_left_out(

@@ -101,6 +101,17 @@ def late_and_undone() -> Composition[str]:
 
 
 @app.task
+def late_and_failed() -> Composition[tuple[str, str]]:
+    return parallel(wait.s(), book.s("hotel")).options(deadline="5m")
+
+
+@app.task
+def some_undone(is_chain: bool) -> Composition[list[str]]:
+    item = book.always(undo) | book if is_chain else book.always(undo)
+    return item.map(["hotel", "car"], on_failure="omit")
+
+
+@app.task
 def plugged() -> Composition[str]:
     return nested.s()
 
@@ -360,3 +371,28 @@ def test_an_error_below_a_deadline_does_not_mention_the_deadline(flow: LocalFlow
     with pytest.raises(CallFailed) as raised:
         shaky_poll.s([1, 2, 3]).options(deadline="1h").send().result()
     assert "KeyError: tasks.shaky_poll: 'a short outage'" in str(raised.value)
+
+
+@pytest.mark.parametrize("is_chain", [False, True])
+def test_an_item_that_is_omitted_after_its_handler_does_not_fail_the_run(
+    flow: LocalFlow, is_chain: bool
+) -> None:
+    handle = some_undone.send(is_chain)
+    assert handle.result() == ["car"]
+    ended = state(flow, handle)
+    assert (ended.status, ended.failed, ended.cancelled, ended.caught) == (RunStatus.DONE, 0, 0, 1)
+
+
+def test_a_refused_retry_after_a_deadline_names_the_final_failure(flow: LocalFlow) -> None:
+    handle = late_and_failed.send()
+    flow.advance("6m")
+    with pytest.raises(CallFailed, match="deadline"):
+        handle.result()
+    control = flow._control
+    failed = failed_calls.failures(control, failed_calls.Choice())
+    [step] = [call for call in failed if call.socket == "tasks.book"]
+    note = "1 call of cancelled or finally failed compositions skipped"
+    assert retry_checks.retriable(control, [step]) == ([], [note])
+    with pytest.raises(Refused, match="its composition has failed finally"):
+        retry_checks.refuse_retry(control, step)
+    assert len(flow.failures()) == 2
