@@ -431,6 +431,10 @@ class Store:
         """
         return self._schema.describe(is_thorough=is_thorough)
 
+    def refresh_clock(self) -> None:
+        """Set the clock of the store to that of the server, which may just have jumped."""
+        self._database.refresh_clock()
+
     def check_writable(self) -> None:
         """Check that changes can be recorded now.
 

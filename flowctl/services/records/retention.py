@@ -136,6 +136,8 @@ def collect(
     The scheduler does this also in read-only mode, and only it deletes cancellations as well:
     operators may not.
     """
+    # A worker may notice a jump backwards first, and its new records would then look old.
+    control.store.refresh_clock()
     now = control.clock.now()
     collected: list[Collected] = []
     for age in ages:

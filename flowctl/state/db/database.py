@@ -326,6 +326,11 @@ class Database(ProcessBound):
         finally:
             session.working = False
 
+    def refresh_clock(self) -> None:
+        """Read the clock of the server now, instead of after `CLOCK_INTERVAL`."""
+        if self.driver.now:
+            self.run(self._read_clock, Mode.READ)
+
     def _read_clock(self) -> None:
         requested_at = self._timer.monotonic()
         if isinstance(self.clock, ClusterClock):
