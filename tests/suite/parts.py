@@ -13,6 +13,7 @@ Each test is in exactly one part. The first rule that applies decides:
 
 from __future__ import annotations
 
+import faulthandler
 from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import Path
@@ -57,7 +58,12 @@ CODE_OF_PARTS = {
 }  # fmt: skip
 """CI runs these parts only if such a file has changed since the last release. `*` matches `/` too."""
 QUICK_LIMIT = 120
-"""Seconds after which a quick test fails; `timeout` in pyproject.toml applies to the others."""
+"""Seconds after which a quick test fails."""
+_TIME_LIMITS = {QUICK: QUICK_LIMIT, "hosts": 2700}
+"""`timeout` in pyproject.toml applies to the other parts.
+
+On two slow cores, three members take 8 minutes to install, and a test that replaces one takes 15 more.
+"""
 
 _BY_FIXTURE = {"engine": "containers", "rabbit_server": "outages", "postgres_server": "outages"}
 _BY_FOLDER = {
@@ -122,14 +128,21 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     with_servers = {item for item in items if requested == {QUICK} and _uses_servers(item)}
     for item in items:
         item.add_marker(pytest.mark.xdist_group("servers" if item in with_servers else _file(item)))
-        if parts[item] == QUICK:
-            item.add_marker(pytest.mark.timeout(QUICK_LIMIT))
+        if limit := _TIME_LIMITS.get(parts[item]):
+            item.add_marker(pytest.mark.timeout(limit))
 
     first_parts: dict[Path, int] = {}
     for item in items:
         position = _ORDER.index(parts[item])
         first_parts[item.path] = min(position, first_parts.get(item.path, position))
     items.sort(key=lambda item: (item not in with_servers, first_parts[item.path]))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Keep `faulthandler_timeout` of pyproject.toml from ending a test on hosts before its limit."""
+    if part_of(item) == "hosts":
+        faulthandler.cancel_dump_traceback_later()
 
 
 def part_of(item: pytest.Item) -> str:
