@@ -51,7 +51,7 @@ def pair(placed: Sequence[tuple[Position, Slot]], needs: Sequence[str]) -> list[
         slots = [slot for prefix in _prefixes(position) for slot in values.get(prefix, ())]
         missing = [name for name in needs if all(slot.argument != name for slot in slots)]
         is_ended = any(
-            absences[Reason.NO_VALUE].explain(position, filled[name]) for name in missing
+            absences[Reason.NO_VALUE].explain_gap(position, filled[name]) for name in missing
         )
         if is_ended or absences[Reason.FAILURE].touch(position):
             pairings.append(Pairing(slots, runs=False))
@@ -101,7 +101,10 @@ class _Positions:
         """Return whether one of them is this position, or is around or inside it."""
         return position in self._around or not self._exact.isdisjoint(_prefixes(position))
 
-    def explain(self, position: Position, filled: _Positions) -> bool:
-        """Like `touch`, but an outer position counts only if nothing inside it is `filled`."""
-        outer = self._exact.intersection(_prefixes(position))
-        return position in self._around or not outer <= filled._around
+    def explain_gap(self, gap: Position, filled: _Positions) -> bool:
+        """Return whether these absences are why an argument has no value at the position `gap`.
+
+        `filled` has the positions at which the argument does have values.
+        """
+        outer_absences = self._exact.intersection(_prefixes(gap))
+        return gap in self._around or any(outer not in filled._around for outer in outer_absences)

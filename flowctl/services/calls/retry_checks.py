@@ -81,7 +81,7 @@ def retriable(
         (caught, "with caught failures"),
         (rejected, "of rejected approvals"),
         ([call for call in ended if not call.canvas], "of cancelled runs"),
-        ([call for call in ended if call.canvas], "of cancelled or finally failed compositions"),
+        ([call for call in ended if call.canvas], "of compositions that cannot continue"),
         (gone, "of removed tasks"),
         (without_letter, "of waiting gathers or joins, whose dead letters are gone,"),
     )

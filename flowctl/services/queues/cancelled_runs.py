@@ -50,7 +50,7 @@ def letters_to_send(
 
 def describe_cause(call_id: str, *, is_step: bool) -> str:
     """Return why a call cannot be retried; a final failure cancels steps as a user does."""
-    other_cause = ", or its composition has failed finally" if is_step else ""
+    other_cause = ", or a deadline or another step has ended its composition" if is_step else ""
     return f"{call_id} or its run was cancelled{other_cause}"
 
 

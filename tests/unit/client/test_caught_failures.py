@@ -383,7 +383,7 @@ def test_an_item_that_is_omitted_after_its_handler_does_not_fail_the_run(
     assert (ended.status, ended.failed, ended.cancelled, ended.caught) == (RunStatus.DONE, 0, 0, 1)
 
 
-def test_a_refused_retry_after_a_deadline_names_the_final_failure(flow: LocalFlow) -> None:
+def test_a_refused_retry_after_a_deadline_names_the_deadline(flow: LocalFlow) -> None:
     handle = late_and_failed.send()
     flow.advance("6m")
     with pytest.raises(CallFailed, match="deadline"):
@@ -391,8 +391,8 @@ def test_a_refused_retry_after_a_deadline_names_the_final_failure(flow: LocalFlo
     control = flow._control
     failed = failed_calls.failures(control, failed_calls.Choice())
     [step] = [call for call in failed if call.socket == "tasks.book"]
-    note = "1 call of cancelled or finally failed compositions skipped"
+    note = "1 call of compositions that cannot continue skipped"
     assert retry_checks.retriable(control, [step]) == ([], [note])
-    with pytest.raises(Refused, match="its composition has failed finally"):
+    with pytest.raises(Refused, match="a deadline or another step has ended its composition"):
         retry_checks.refuse_retry(control, step)
     assert len(flow.failures()) == 2
