@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import NamedTuple
 
 from msgspec import structs
 
@@ -19,7 +20,6 @@ from flowctl.planning.canvas import (
     is_guarded_body,
     missed_deadline,
     parts_around,
-    pointer_of,
 )
 from flowctl.planning.canvas_transaction import CanvasChanges
 from flowctl.state.calls.canvas_closing import REASONS, omitting_canvas
@@ -38,6 +38,13 @@ _LAST_BRANCHES = 16
 """The branches at the end of a list that are searched for an open step."""
 _MOST_STOPPED = 100
 """The steps of a part that are searched for the tasks that its deadline has stopped."""
+
+
+class _PartFailure(NamedTuple):
+    cause: CallId
+    failure: Failure
+    is_passed_on: bool = False
+    """Whether a `catch` or `always` has caught the failure of a step, and has passed it on."""
 
 
 class FailedParts:
@@ -78,7 +85,9 @@ class FailedParts:
     def _fail(self, owner: CallId) -> None:
         """End the canvas with its failure; with a cancelled step, an omitted item is cancelled."""
         tree = self._tree
-        cause, failure = self._failure_of(())
+        cause, failure, is_passed_on = self._failure_of(())
+        if is_passed_on:
+            self._rows.fail_patterns_with_caught_step(tree, (), self._changes.now)
         if failure.reason == BY_USER.type and omitting_canvas(self._rows, tree.outer_pointer):
             self._ends.end_cancelled(tree, owner)
         else:
@@ -120,7 +129,7 @@ class FailedParts:
             return True
         return is_guarded_body(self._tree.program, part)
 
-    def _failure_of(self, part: Path) -> tuple[CallId, Failure]:
+    def _failure_of(self, part: Path) -> _PartFailure:
         """Return the failure that has closed a part, or else its first, with its cause."""
         canvas = self._canvas
         kind = canvas.closing_kind(part)
@@ -128,13 +137,15 @@ class FailedParts:
         if kind and (kind == AFTER_DEADLINE or closing is None):
             cause = node_id(self._tree.id, read_path(canvas.closing_cause(part) or "") or ())
             failure = self._missed_deadline(part) if kind == AFTER_DEADLINE else REASONS[kind]
-            return cause, structs.replace(failure, call_id=cause, run_id=self._tree.run_id)
+            failure = structs.replace(failure, call_id=cause, run_id=self._tree.run_id)
+            return _PartFailure(cause, failure)
         row = CanvasFailureRow
         where = inside(row, self._tree.id, part)
         order = [row.path] if closing is None else [row.path != closing, row.path]
-        fields = (row.call_id, row.failure)
-        [(cause, failure)] = select(self._rows.database, fields, *where, order=order, limit=1)
-        return cause, failure
+        fields = (row.path, row.call_id, row.failure)
+        [(path, cause, failure)] = select(self._rows.database, fields, *where, order=order, limit=1)
+        is_of_guard = isinstance(at(self._tree.program, read_path(path) or ()), Guard)
+        return _PartFailure(cause, failure, is_of_guard and failure.reason != BY_USER.type)
 
     def _missed_deadline(self, part: Path) -> Failure:
         """Return the failure of a part that a deadline has closed."""
@@ -154,30 +165,21 @@ class FailedParts:
     def _tolerate(self, part: Path, owner: CallId) -> None:
         """Omit, keep or catch the failure of a part, unless its step may still be given a task."""
         tree = self._tree
-        cause, failure = self._failure_of(part)
+        cause, failure, is_passed_on = self._failure_of(part)
         moves = list(fail_child(tree.program, part, failure))
         if isinstance(moves[-1], Break):
             return
+        if is_passed_on:
+            self._rows.fail_patterns_with_caught_step(tree, part, self._changes.now)
         is_late = self._canvas.closing_kind(part) == AFTER_DEADLINE
-        was_stopped = is_late or failure.reason == BY_USER.type
-        fails_with_step = not (was_stopped or self._omits_caught_failure(part, cause))
-        self._forget(part, fails_with_step=fails_with_step)
+        self._forget(part, was_stopped=is_late or failure.reason == BY_USER.type)
         self._changes.touch(tree, part, owner)
         self._changes.follow(tree, moves, cause, owner)
 
-    def _omits_caught_failure(self, part: Path, cause: CallId) -> bool:
-        """Return whether a part is omitted for a failure that the handler `cause` has passed on."""
-        tree = self._tree
-        if pointer_of(tree, part).is_caught:
-            return False
-        where = [*inside(CanvasFailureRow, tree.id, part), CanvasFailureRow.call_id == cause]
-        rows = select(self._rows.database, [CanvasFailureRow.path], *where)
-        return any(isinstance(at(tree.program, read_path(text) or ()), Guard) for (text,) in rows)
-
-    def _forget(self, part: Path, *, fails_with_step: bool) -> None:
-        """End the patterns of a part, and delete its state."""
+    def _forget(self, part: Path, *, was_stopped: bool) -> None:
+        """End the patterns of a part, and delete its state; in a stopped one no step has failed."""
         id_ = self._tree.id
-        has_failed = self._tree.is_composition and fails_with_step
+        has_failed = self._tree.is_composition and not was_stopped
         status = CallStatus.FAILED if has_failed else CallStatus.CANCELLED
         self._rows.end_patterns(id_, part, status, self._changes.now)
         for table in (CanvasFailureRow, CanvasNodeRow, CanvasSlotRow):

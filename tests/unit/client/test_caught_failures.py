@@ -381,6 +381,16 @@ def test_an_item_that_is_omitted_after_its_handler_does_not_fail_the_run(
     assert handle.result() == ["car"]
     ended = state(flow, handle)
     assert (ended.status, ended.failed, ended.cancelled, ended.caught) == (RunStatus.DONE, 0, 0, 1)
+    failed = {call.socket for call in handle.trace() if call.status == "failed"}
+    assert failed == {"tasks.book", "always", *(["pipeline"] if is_chain else [])}
+
+
+def test_a_handler_that_passes_on_a_failure_is_not_shown_as_cancelled(flow: LocalFlow) -> None:
+    handle = (book.s("car") | book.s("hotel").always(undo)).send()
+    assert [call.status for call in handle.trace() if call.socket == "always"] == ["failed"]
+    ended = state(flow, handle)
+    assert (ended.failed, ended.cancelled, ended.caught) == (1, 0, 1)
+    assert len(flow.failures()) == 1
 
 
 def test_a_refused_retry_after_a_deadline_names_the_deadline(flow: LocalFlow) -> None:
