@@ -67,11 +67,13 @@ def describe_left_out(
     with suppress(NotFound):  # nothing was ever in the queue
         letters = list(chain.from_iterable(control.broker.browse(queue)))
     chosen = [letter for letter in letters if not ids or letter.id.startswith(tuple(ids))]
-    cancelled = sorted(cancelled_ids(control, network_of(target or queue), chosen))
+    cancelled = cancelled_ids(control, network_of(target or queue), chosen)
     if not cancelled:
         return ""
-    what = f"{plural(len(cancelled), 'dead letter')} left out: cancelled, or of a cancelled run"
-    return f"{what}; `flowctl replay {cancelled[0]}` runs such a call again"
+    has_steps = any(letter.canvas for letter in chosen if letter.id in cancelled)
+    owner = "a composition or run that cannot continue" if has_steps else "a cancelled run"
+    what = f"{plural(len(cancelled), 'dead letter')} left out: cancelled, or of {owner}"
+    return f"{what}; `flowctl replay {min(cancelled)}` runs such a call again"
 
 
 def cancelled_ids(control: Control, network: str, messages: Sequence[Message]) -> set[str]:

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import pytest
 
+from flowctl import LocalFlow, parallel
 from flowctl.errors import Refused
 from flowctl.model.ids import CallId, RunId
 from flowctl.services.calls import cancellations
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.queues.cancelled_runs import describe_left_out
+from tests.billing_app import BROKEN, charge, flow
 from tests.stores import apply, finished_commit, outgoing, shop
 
+__all__ = ["flow"]
 QUEUE = "shop.store.save"
 DEAD = f"{QUEUE}.dead"
 
@@ -56,3 +59,12 @@ def test_skipped_dead_letters_are_reported(control: Control, dead: str) -> None:
     )
     assert describe_left_out(control, dead, ids=["b"]).startswith("1 dead letter left out")
     assert describe_left_out(control, dead, ids=["c"]) == describe_left_out(control, QUEUE) == ""
+
+
+@pytest.mark.parametrize("state_url", ["sqlite"], indirect=True)
+def test_a_missed_deadline_is_not_reported_as_a_cancelled_run(flow: LocalFlow) -> None:
+    BROKEN.add("a")
+    parallel(charge.s("a"), charge.options(delay="1h").s("b")).options(deadline="5m").send()
+    flow.advance("6m")
+    sentence = describe_left_out(flow._control, "tenants.tasks.charge.dead")
+    assert "of a composition or run that cannot continue" in sentence
