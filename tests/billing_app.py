@@ -13,6 +13,7 @@ from flowctl.state.store import Store
 from tests.scoped_app import local_flow_on
 
 app = App("tenants")
+app.processor("untracked", track="errors")
 DONE: list[str] = []
 BROKEN: set[str] = set()
 PLANS: dict[str, Callable[[], Any]] = {}
@@ -28,6 +29,11 @@ def _work(name: str) -> None:
 def charge(tenant: str) -> str:
     _work(tenant)
     return tenant
+
+
+@app.task(processor="untracked")
+def charge_untracked(tenant: str) -> None:
+    _work(tenant)
 
 
 @app.task(tags={"tenant": "tenant"})

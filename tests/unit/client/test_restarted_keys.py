@@ -24,6 +24,7 @@ from tests.billing_app import (
     app,
     bill,
     charge,
+    charge_untracked,
     end_delays,
     exclusive,
     flow,
@@ -199,22 +200,23 @@ def test_a_task_starts_a_key_again(flow: LocalFlow, task: Any, separate: bool) -
     assert DONE == ["a"]
 
 
-def fail_in_a_run(flow: LocalFlow) -> list[Call]:
+def fail_in_a_run(flow: LocalFlow, task: Any = charge) -> list[Call]:
     """Let a task send a call with a key, and return its failure, which has no dead letter."""
-    PLANS["send"] = lambda: start(charge).id
+    PLANS["send"] = lambda: start(task).id
     BROKEN.add("a")
     run_plan.send("send")
     (failed,) = failed_calls.failures(flow._control, failed_calls.Choice())
-    backlog.forget_letter(flow._control, "tenants.tasks.charge.dead", failed.id, 1)
+    backlog.forget_letter(flow._control, f"tenants.{failed.socket}.dead", failed.id, 1)
     return [failed]
 
 
 @pytest.mark.parametrize("once", [False, True])
 @pytest.mark.parametrize("is_sent", [False, True])
+@pytest.mark.parametrize("task", [charge, charge_untracked])
 def test_a_key_of_a_task_does_not_start_beside_a_retry(
-    flow: LocalFlow, monkeypatch: pytest.MonkeyPatch, is_sent: bool, once: bool
+    flow: LocalFlow, monkeypatch: pytest.MonkeyPatch, task: Any, is_sent: bool, once: bool
 ) -> None:
-    failed = fail_in_a_run(flow)
+    failed = fail_in_a_run(flow, task)
     BROKEN.clear()
     module, name = (repeat_events, "record_retry_as_new_call") if is_sent else (repeating, "send")
     step = getattr(module, name)
