@@ -87,7 +87,7 @@ class FailedParts:
         tree = self._tree
         cause, failure, is_passed_on = self._failure_of(())
         if is_passed_on:
-            self._rows.fail_patterns_with_caught_step(tree, (), self._changes.now)
+            self._rows.end_patterns(tree.id, (), CallStatus.FAILED, self._changes.now)
         if failure.reason == BY_USER.type and omitting_canvas(self._rows, tree.outer_pointer):
             self._ends.end_cancelled(tree, owner)
         else:
@@ -165,12 +165,10 @@ class FailedParts:
     def _tolerate(self, part: Path, owner: CallId) -> None:
         """Omit, keep or catch the failure of a part, unless its step may still be given a task."""
         tree = self._tree
-        cause, failure, is_passed_on = self._failure_of(part)
+        cause, failure, _ = self._failure_of(part)
         moves = list(fail_child(tree.program, part, failure))
         if isinstance(moves[-1], Break):
             return
-        if is_passed_on:
-            self._rows.fail_patterns_with_caught_step(tree, part, self._changes.now)
         is_late = self._canvas.closing_kind(part) == AFTER_DEADLINE
         self._forget(part, was_stopped=is_late or failure.reason == BY_USER.type)
         self._changes.touch(tree, part, owner)

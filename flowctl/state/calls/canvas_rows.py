@@ -16,7 +16,6 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
-from msgspec import structs
 from peewee import SQL
 
 from flowctl.model.addresses import QueueName
@@ -24,7 +23,7 @@ from flowctl.model.calls.canvas import STEP_FAILED, Canvas, Deadline, Step, chil
 from flowctl.model.calls.pointers import Path, path_text, read_path
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
-from flowctl.planning.canvas import at, pointer_of
+from flowctl.planning.canvas import at
 from flowctl.planning.canvas_transaction import PatternEnd
 from flowctl.planning.composition_ends import Exits
 from flowctl.state.calls.call_rows import error_of
@@ -255,18 +254,6 @@ class CanvasRows:
     def end_patterns(self, canvas: CallId, part: Path, status: CallStatus, now: datetime) -> None:
         """Close the records of the patterns of a part that are still waiting."""
         close_patterns(self.database, self.pattern_ids(canvas, part), status, now)
-
-    def fail_patterns_with_caught_step(self, canvas: Canvas, part: Path, now: datetime) -> None:
-        """Record the waiting patterns of a part as failed, and as caught like their step.
-
-        Otherwise the run would count the patterns in place of a step whose record was deleted.
-        """
-        marks: dict[str, dict[str, str]] = {}
-        for path in filter(None, self.patterns(canvas.id, part)):
-            pointer = structs.replace(pointer_of(canvas, path), keep=True, is_caught=True)
-            marks[node_id(canvas.id, path)] = {"pointer": pointer.text()}
-        marked = update_rows(self.database, "call", "canvas = {pointer}", _IS_WAITING, marks)
-        close_patterns(self.database, list(map(CallId, marked)), CallStatus.FAILED, now)
 
     def pattern_ids(self, canvas: CallId, part: Path) -> list[CallId]:
         """Return the IDs of the started patterns of a part, except the root."""

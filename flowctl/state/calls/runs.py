@@ -414,7 +414,9 @@ class _StateReader:
         if call.is_caught:
             counts["caught"] += has_socket(call.socket) and not fails_with_step
         elif fails_with_step:
-            self._failed_with_step.add(call.run_id)
+            # As in `own_failures`, an inner pattern never stands for its step.
+            if has_socket(call.socket) or str(call.id) == call.run_id:
+                self._failed_with_step.add(call.run_id)
         elif call.status == CallStatus.FAILED:
             counts["failed"] += 1
         elif call.error.startswith(f"{OMITTED}:"):
