@@ -192,8 +192,8 @@ def retry(
 ) -> None:
     """Move dead letters of a task back to their queues; usually, `flowctl errors retry` fits.
 
-    Those of cancelled calls and runs stay: use `flowctl replay` to run them again. If an error plug
-    has handled a failure, it warns of that, and asks on a terminal.
+    Those of cancelled calls and runs stay: use `flowctl replay` to run them again. If a failure was
+    replayed, or an error plug has handled it, it warns of that, and asks on a terminal.
     """
     from flowctl.services.calls import handled_failures  # other commands here do not need it
 
@@ -231,10 +231,15 @@ def move(
     limit: Limit = 0,
 ) -> None:
     """Move messages from one queue to another."""
+    from flowctl.services.calls import handled_failures  # other commands here do not need it
+
     session = session_of(ctx)
     with session.control() as control:
         origin = queues.find(control, source)
         goal = queues.find(control, target)
+        if is_dead(origin) and not is_dead(goal):
+            warning = handled_failures.letters_warning(control, origin, ids or [], limit)
+            session.confirm_despite(warning, "Move the dead letters?", yes=True)
         count = queues.move(control, origin, goal, ids or [], limit=limit)
         _show_count(session, origin, "moved", count)
         if (not limit or count < limit) and (

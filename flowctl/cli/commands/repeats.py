@@ -396,7 +396,11 @@ def rm(
                 show_object("deleted", {"count": 0}, session.flags, ())
             return
         removed_failures.refuse_other_work(control, call_filter.tags, chosen)
-        session.confirm(f"Delete {plural(len(chosen), 'failed call')}?", yes=yes or bool(names))
+        question = f"Delete {plural(len(chosen), 'failed call')}?"
+        warning = removed_failures.key_warning(control, chosen)
+        # A selection by filters always needs a confirmation; named calls only after a warning.
+        session.confirm_despite(warning, question, yes=yes or not names)
+        session.confirm(question, yes=yes or bool(names))
         count = removed_failures.remove(control, chosen)
         show_deleted(session.flags, "failed call", count)
 
@@ -453,8 +457,8 @@ def replay(
 
         def replay_call(name: str) -> None:
             old = calls.find(control, name)
-            warning = earlier_replays.warning(earlier_replays.of_calls(control, [old]))
-            session.confirm_despite(warning, "Replay it again?", yes=yes)
+            warning = earlier_replays.replay_warning(control, [old])
+            session.confirm_despite(warning, "Replay it anyway?", yes=yes)
             new_input = _new_input(control, old, edit, input_, text=text)
             repeats.append(replays.replay(control, old.id, new_input))
 
@@ -508,7 +512,7 @@ def _preview_named(
     named = [calls.find(control, name) for name in names]
     edited = _new_input(control, named[0], False, input_option, text=text)
     plan = replay_plans.plan_named(control, named, edited)
-    if warning := earlier_replays.warning(earlier_replays.of_calls(control, named)):
+    if warning := earlier_replays.replay_warning(control, named):
         plan.warnings.append(warning)
     _show_plan(session.flags, plan)
 

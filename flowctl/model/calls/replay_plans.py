@@ -20,6 +20,7 @@ class Skip(StrEnum):
     UNFINISHED = "unfinished"
     CANCELLED = "cancelled"
     CANVAS = "canvas"  # it is part of a canvas, whose later steps would not run
+    NO_RETRY = "no_retry"  # it has failed, and no retry can continue its run
     JOIN = "join"  # a join would pair its result with a value of another run
     REMOVED = "removed"  # its socket was removed
     NO_INPUT = "no_input"  # its input is not recorded

@@ -8,6 +8,7 @@ from contextlib import suppress
 from flowctl.base.text.formatting import plural
 from flowctl.errors import StateDenied
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.runs import replayed_text
 from flowctl.services.control import Control
 
@@ -30,12 +31,45 @@ def of_calls(control: Control, calls: Sequence[Call]) -> dict[str, list[str]]:
     }
 
 
-def warning(runs: Mapping[str, Sequence[str]]) -> str:
-    """Return the warning before a replay or retry, for the result of `of_calls`; or nothing."""
+def warning(control: Control, calls: Sequence[Call], runs: Mapping[str, Sequence[str]]) -> str:
+    """Return the warning before calls run again, or nothing; `runs` is from `of_calls`."""
     if not runs:
         return ""
     first, *others = runs
     more = f", like {plural(len(others), 'other call')}" if others else ""
+    clean_ups = [call for call in calls if call.id in runs and _cleans_up(call)]
+    replayed_runs = of_ids(control, (call.run_id for call in clean_ups))
+    for call in clean_ups:
+        if run_ids := replayed_runs.get(call.run_id):
+            return (
+                f"call {call.id[:12]} is of a run that was already {replayed_text(run_ids)}{more}; "
+                "the call cleans up, and can undo the work of that replay"
+            )
     return (
         f"call {first[:12]} was already {replayed_text(runs[first])}{more}; this repeats its work"
     )
+
+
+def replay_warning(control: Control, calls: Sequence[Call]) -> str:
+    """Return the warning before a replay of these calls, or nothing."""
+    warnings = [warning(control, calls, of_calls(control, calls))]
+    warnings += [clean_up_advice(control, call) for call in calls]
+    return "; ".join(filter(None, dict.fromkeys(warnings)))
+
+
+def clean_up_advice(control: Control, call: Call) -> str:
+    """Return what to do before the replay of a call if a handler of its run has failed."""
+    if _cleans_up(call):
+        return ""
+    with suppress(StateDenied):  # an account that may only call
+        for call_id in control.store.traffic.restarts.failed_clean_ups(call.run_id):
+            return (
+                "a clean-up of the run has failed, and could later undo a replay; "
+                f"first run `flowctl errors retry {call_id[:12]}`"
+            )
+    return ""
+
+
+def _cleans_up(call: Call) -> bool:
+    pointer = read_pointer(call.canvas)
+    return pointer is not None and pointer.cleans_up

@@ -164,10 +164,12 @@ def _require_failed(control: Control, name: str) -> Call:
     if call.status is CallStatus.FAILED:
         return call
     state = control.store.traffic.runs.state(call.run_id)
+    remedy = f"flowctl replay {call.id} runs it again as a new run"
+    if call.canvas:  # the replay of a step lacks the later steps
+        remedy = f"flowctl show run {call.run_id} shows what became of its composition"
     raise Refused(
         f"call {call.id} is {call.status}, it did not fail",
-        remedy=(state and interrupted_retry_advice(control, state))
-        or f"flowctl replay {call.id} runs it again as a new run",
+        remedy=(state and interrupted_retry_advice(control, state)) or remedy,
     )
 
 

@@ -12,7 +12,7 @@ from contextlib import suppress
 
 from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import Denied
-from flowctl.model.addresses import QueueName, network_of
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.calls import Call
 from flowctl.model.networks.flow import Plug, PlugKind
 from flowctl.model.states import CallStatus
@@ -47,10 +47,10 @@ def _may_have_used_plugs(call: Call) -> bool:
     return call.status is CallStatus.FAILED and call.outputs > 0 and not call.canvas
 
 
-def _error_plugs(control: Control, network: str = "") -> dict[tuple[str, str], list[Plug]]:
+def _error_plugs(control: Control) -> dict[tuple[str, str], list[Plug]]:
     """Return the error plugs by their network and source."""
     by_source = defaultdict[tuple[str, str], list[Plug]](list)
-    for plug in control.store.flows.plugs(network):
+    for plug in control.store.flows.plugs():
         if plug.spec.kind is PlugKind.ERROR:
             by_source[plug.network, plug.spec.source].append(plug)
     return by_source
@@ -64,7 +64,7 @@ def retry_warning(control: Control, calls: Sequence[Call]) -> str:
     replayed = earlier_replays.of_calls(control, calls)
     others = [call for call in calls if call.id not in replayed]
     warnings = (
-        earlier_replays.warning(replayed),
+        earlier_replays.warning(control, calls, replayed),
         _plug_warning(control, others),
         overlapping_retries.warning(control, calls),
     )
@@ -92,12 +92,6 @@ def letters_warning(
     control: Control, dead: QueueName, ids: Sequence[str] = (), limit: int = 0
 ) -> str:
     """Return the same for dead letters: those whose IDs begin so, the first `limit`, or all."""
-    if not (
-        _error_plugs(control, network_of(dead))
-        or overlapping_retries.exclusive_schedules(control)
-        or control.store.schedules.sockets()
-    ):
-        return ""
     letters = queues.all_messages(control, dead, 0 if ids else limit)
     chosen = [letter.id for letter in letters if not ids or letter.id.startswith(tuple(ids))]
     return retry_warning(control, control.store.traffic.calls.ended_calls(chosen))

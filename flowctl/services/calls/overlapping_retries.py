@@ -18,7 +18,7 @@ from flowctl.services.calls import run_states
 from flowctl.services.control import Control
 
 
-def exclusive_schedules(control: Control) -> dict[QueueName, Socket]:
+def _exclusive_schedules(control: Control) -> dict[QueueName, Socket]:
     """Return the sockets with a schedule that allows no overlap, by their queues."""
     return {
         socket.queue: socket
@@ -35,7 +35,7 @@ def warning(control: Control, calls: Sequence[Call]) -> str:
         reopened[fire_name].add(run_id)
     if not reopened:
         return ""
-    names = {queue: str(socket.name) for queue, socket in exclusive_schedules(control).items()}
+    names = {queue: str(socket.name) for queue, socket in _exclusive_schedules(control).items()}
     keyed = control.store.schedules.named(list(filter(id_in, reopened)), with_payload=False)
     for fire_name, stored in keyed.items():
         if stored.schedule.overlap is not Overlap.ALLOW:

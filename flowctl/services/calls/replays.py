@@ -127,6 +127,8 @@ def replay_advice(control: Control, call: Call, replay_id: str, effect: str) -> 
     if run_ids := runs.get(run_id) or runs.get(replay_id):
         trace = f"flowctl trace {run_ids[-1][:12]}"
         return Advice(f"it was already {replayed_text(run_ids)}: see {trace}")
+    if text := earlier_replays.clean_up_advice(control, call):
+        return Advice(text)
     if command := _replay_command(control, replay_id):
         return Advice(f"{command} starts {effect}")
     text = f"it cannot be replayed, so send it again; flowctl errors rm {call.id[:12]} gives it up"

@@ -28,6 +28,7 @@ from flowctl.model.calls.cancellation_keys import Cancellable
 from flowctl.model.calls.canvas import COMPLETE, START, Breakage, Canvas, result_id
 from flowctl.model.calls.messages import DEADLINE, INCOMPLETE, PURGED, REMOVED, RESULT_PLUG, Message
 from flowctl.model.calls.pointers import Pointer
+from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
@@ -70,7 +71,7 @@ def refuse_reports(
     Raises:
         Refused: one of the calls is such a report.
     """
-    _refuse_caught(calls, advise)
+    _refuse_caught(control, calls, advise)
     steps_by_report = _retriable_steps(control, calls)
     if detached := _detached_steps(
         control, [call for call in calls if call.id not in steps_by_report]
@@ -117,13 +118,18 @@ def _refuse_report(
         )
 
 
-def _refuse_caught(calls: Sequence[Call], advise: ReplayAdvice) -> None:
+def _refuse_caught(control: Control, calls: Sequence[Call], advise: ReplayAdvice) -> None:
     for call in calls:
-        if call.is_caught:
-            advice = advise(call, call.run_id, "the run again")
-            raise advice.as_refusal(
-                f"the failure of call {call.id} was caught, and its composition has continued"
-            )
+        if not call.is_caught:
+            continue
+        state = control.store.traffic.runs.state(call.run_id)
+        if state and state.status in (RunStatus.FAILED, RunStatus.CANCELLED):
+            advice = advise(call, call.run_id, "the whole run again")
+        else:
+            advice = advise(call, call.id, "it as a new run, without the later steps")
+        raise advice.as_refusal(
+            f"the failure of call {call.id} was caught, so a retry cannot continue its composition"
+        )
 
 
 def _refuse_final(control: Control, call: Call, advise: ReplayAdvice) -> None:

@@ -42,8 +42,7 @@ def letters_to_send(
         call_id = chosen[0].id
         raise Refused(
             describe_cause(call_id, is_step=bool(chosen[0].canvas)),
-            remedy=f"flowctl replay {call_id} runs it again as a new run, "
-            f"and flowctl errors rm {call_id} deletes it",
+            remedy=f"{_remedy(chosen[0])}, and `flowctl errors rm {call_id}` deletes it",
         )
     return sendable[: limit or None]
 
@@ -70,10 +69,17 @@ def describe_left_out(
     cancelled = cancelled_ids(control, network_of(target or queue), chosen)
     if not cancelled:
         return ""
-    has_steps = any(letter.canvas for letter in chosen if letter.id in cancelled)
+    left_out = [letter for letter in chosen if letter.id in cancelled]
+    has_steps = any(letter.canvas for letter in left_out)
     owner = "a composition or run that cannot continue" if has_steps else "a cancelled run"
     what = f"{plural(len(cancelled), 'dead letter')} left out: cancelled, or of {owner}"
-    return f"{what}; `flowctl replay {min(cancelled)}` runs such a call again"
+    return f"{what}; {_remedy(left_out[0])}"
+
+
+def _remedy(letter: Message) -> str:
+    if letter.canvas:  # the replay of a step lacks the later steps
+        return f"`flowctl errors retry {letter.id}` names a remedy for such a step"
+    return f"`flowctl replay {letter.id}` runs such a call again"
 
 
 def cancelled_ids(control: Control, network: str, messages: Sequence[Message]) -> set[str]:

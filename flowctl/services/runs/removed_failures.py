@@ -18,12 +18,14 @@ from flowctl.model.addresses import QueueName, dead_queue, queue_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import INCOMPLETE, Message
+from flowctl.model.calls.runs import replayed_text
 from flowctl.model.calls.tags import Selector
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.waits import JoinMode
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import (
+    earlier_replays,
     failed_calls,
     letter_lookup,
     repeating,
@@ -90,6 +92,26 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
         control.store.journal.record_result(number, f"{plural(count, 'failed call')} deleted")
     retry_checks.refuse_awaited_without_letter([*awaited.values()])
     return gone.total()
+
+
+def key_warning(control: Control, calls: Sequence[Call]) -> str:
+    """Return a warning if `remove` frees the key of work that was replayed; else nothing."""
+    runs = earlier_replays.of_calls(control, calls)
+    if not runs:
+        return ""
+    replayed = [call for call in calls if call.id in runs]
+    replays_by_run = {call.run_id: runs[call.id] for call in replayed}
+    owners = [*replayed, *reported_failures.composing_calls(control, replayed)]
+    for network, group in _first_attempts_by_network(control, owners).items():
+        with_key = set(control.store.traffic.keys.held_by(network, group).values())
+        for call in group:
+            if call.id in with_key:
+                replays = replayed_text(replays_by_run[call.run_id])
+                return (
+                    f"call {call.id[:12]} was {replays}; this frees its key, "
+                    "so another send with that key repeats the work"
+                )
+    return ""
 
 
 def refuse_other_work(control: Control, selector: Selector, calls: Sequence[Call]) -> None:
@@ -232,13 +254,17 @@ def _release_keys(control: Control, calls: Sequence[Call]) -> None:
 
     A key is kept while a retry may do their work.
     """
+    for network, group in _first_attempts_by_network(control, calls).items():
+        control.store.traffic.keys.release(network, group)
+
+
+def _first_attempts_by_network(control: Control, calls: Sequence[Call]) -> dict[str, list[Call]]:
     firsts = [_first_attempt(control, call) for call in failed_calls.not_retried(control, calls)]
     by_network = defaultdict[str, list[Call]](list)
     sockets_by_call = renamed_queues.present_sockets(control, firsts)
     for call in firsts:
         by_network[sockets_by_call[call.id][0]].append(call)
-    for network, group in by_network.items():
-        control.store.traffic.keys.release(network, group)
+    return by_network
 
 
 def _first_attempt(control: Control, call: Call) -> Call:

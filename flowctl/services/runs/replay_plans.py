@@ -28,6 +28,7 @@ from flowctl.services.calls import (
     repeat_events,
     repeating,
     replays,
+    reported_failures,
     retry_checks,
 )
 from flowctl.services.control import Control
@@ -205,6 +206,8 @@ def _unrepeatable(
     skip(Skip.CANCELLED, of_cancelled_runs)
     _, of_removed_sockets = retry_checks.by_removed_socket(control, calls)
     skip(Skip.REMOVED, of_removed_sockets)
+    _, without_retry = reported_failures.by_cause(control, failed)
+    skip(Skip.NO_RETRY, without_retry)
     skip(Skip.JOIN, (call for call in not_failed if call.id in mispaired_ids))
     skip(Skip.NO_INPUT, _without_input(control, [call for call in calls if call.id not in skips]))
     return skips

@@ -95,7 +95,7 @@ class RestartedKeys(Repository):
             live_replays = set(replays).difference(*(replay.calls for replay in failed_replays))
             found = [Obstacle(work.calls[0], id_, is_replay=True) for id_ in sorted(live_replays)]
             # A later retry of a failed handler would undo the work of the new call.
-            handlers = self._failed_clean_ups(work.run_id)
+            handlers = self.failed_clean_ups(work.run_id)
             found += [Obstacle(work.calls[0], id_, is_replay=False) for id_ in handlers]
             obstacles += found
             works += [] if found else [work, *failed_replays]
@@ -179,7 +179,9 @@ class RestartedKeys(Repository):
         own = (failure for failure in self._failures(run_id) if not failure.needs_no_attention)
         return [failure for failure in own if not self._retries(run_id, failure.id)]
 
-    def _failed_clean_ups(self, run_id: RunId) -> list[CallId]:
+    @reading
+    def failed_clean_ups(self, run_id: RunId) -> list[CallId]:
+        """Return the failed handlers of a run, and failed steps that handlers have returned."""
         return [
             failure.id
             for failure in self._own_failures(run_id)

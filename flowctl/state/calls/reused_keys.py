@@ -126,13 +126,16 @@ class ReusedKeys(Repository):
 
     def release(self, network: str, calls: Sequence[Call]) -> None:
         """Let the next send with the key of one of these calls run, although its record remains."""
+        if latest := self.held_by(network, calls):
+            self.renew(network, latest, 0.0)
+
+    def held_by(self, network: str, calls: Sequence[Call]) -> dict[CallId, CallId]:
+        """Return those of these calls that have a key now, by the first ID of that key."""
         keyed = {call.id for call in calls if _may_have_key(call)}
         later = self._first_ids(network, [call.id for call in calls])
         present = self.present(network, sorted(keyed - {*later.values()}))
         # A key that leads to another call has been used again.
-        latest = {first: last for first, last in present.items() if first == last} | later
-        if latest:
-            self.renew(network, latest, 0.0)
+        return {first: last for first, last in present.items() if first == last} | later
 
     @reading
     def _first_ids(self, network: str, ids: Sequence[CallId]) -> dict[CallId, CallId]:

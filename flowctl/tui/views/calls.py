@@ -93,8 +93,8 @@ def _replay(control: Control, target: Target, _argument: str) -> str:
 
 
 def _replay_preview(control: Control, target: Target) -> list[Line]:
-    replayed = earlier_replays.of_calls(control, [calls.find(control, target.name)])
-    return warning_lines(earlier_replays.warning(replayed))
+    call = calls.find(control, target.name)
+    return warning_lines(earlier_replays.replay_warning(control, [call]))
 
 
 def _retry(control: Control, target: Target, _argument: str) -> str:
@@ -110,6 +110,10 @@ def _retry_preview(control: Control, target: Target) -> list[Line]:
 def _forget(control: Control, target: Target, _argument: str) -> str:
     removed_failures.remove(control, [calls.find(control, target.name)])
     return f"failure {target.name[:12]} deleted"
+
+
+def _forget_preview(control: Control, target: Target) -> list[Line]:
+    return warning_lines(removed_failures.key_warning(control, [calls.find(control, target.name)]))
 
 
 def _version_plan(control: Control, target: Target) -> ReplayPlan:
@@ -160,7 +164,12 @@ CHANGES = (
         "D",
         "delete the failure and dead letter permanently",
         Danger.MODERATE,
-        Effect(command("errors rm", lambda target, _: [target.name, "-y"]), _forget, "forget"),
+        Effect(
+            command("errors rm", lambda target, _: [target.name, "-y"]),
+            _forget,
+            "forget",
+            preview=_forget_preview,
+        ),
         _FAILED,
     ),
     change(

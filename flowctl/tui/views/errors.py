@@ -98,6 +98,12 @@ def _delete_group(control: Control, target: Target, _argument: str) -> str:
     return f"{target.name}: {plural(removed_failures.remove(control, failed), 'failure')} deleted"
 
 
+def _delete_preview(control: Control, target: Target) -> list[Line]:
+    _, exception = _socket_and_exception(target)
+    failed = _calls_of(control, target, repeated=True) if exception else []
+    return warning_lines(removed_failures.key_warning(control, failed))
+
+
 def _command_line(verb: str, queue_verb: str) -> Callable[[Target, str], str]:
     """Return a function for the equivalent command: `errors VERB`, or `queue DEAD` for letters."""
 
@@ -153,6 +159,7 @@ CHANGES = (
             _delete_group,
             "forget",
             warning=_number_of_calls,
+            preview=_delete_preview,
             amount=_all_calls,
         ),
     ),

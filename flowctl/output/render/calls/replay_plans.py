@@ -21,6 +21,8 @@ _REASONS = {
     Skip.CANCELLED: "cancelled, or failed in a cancelled run",
     Skip.CANVAS: "a step of a composition, whose later steps would not run; "
     "replay the first call of the run, or send it again",
+    Skip.NO_RETRY: "failed, and cannot continue in its run; "
+    "`flowctl errors retry ID` names a remedy",
     Skip.JOIN: "a join would pair the result with a value of another run; "
     "give the join `by: run`, or replay the first call of the run",
     Skip.REMOVED: "the task was removed",
