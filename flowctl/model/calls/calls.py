@@ -104,6 +104,12 @@ class Call(Struct, frozen=True):
         return pointer is not None and pointer.is_handler
 
     @property
+    def is_clean_up_step(self) -> bool:
+        """Whether it is a handler, or a step of a composition that follows from a handler."""
+        pointer = read_pointer(self.canvas)
+        return pointer is not None and pointer.cleans_up
+
+    @property
     def fails_with_step(self) -> bool:
         """Whether it has failed only because a step of its composition has."""
         has_failed = self.status is CallStatus.FAILED

@@ -8,7 +8,6 @@ from contextlib import suppress
 from flowctl.base.text.formatting import plural
 from flowctl.errors import StateDenied
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.runs import replayed_text
 from flowctl.services.control import Control
 
@@ -37,7 +36,7 @@ def warning(control: Control, calls: Sequence[Call], runs: Mapping[str, Sequence
         return ""
     first, *others = runs
     more = f", like {plural(len(others), 'other call')}" if others else ""
-    clean_ups = [call for call in calls if call.id in runs and _cleans_up(call)]
+    clean_ups = [call for call in calls if call.id in runs and call.is_clean_up_step]
     replayed_runs = of_ids(control, (call.run_id for call in clean_ups))
     for call in clean_ups:
         if run_ids := replayed_runs.get(call.run_id):
@@ -59,7 +58,7 @@ def replay_warning(control: Control, calls: Sequence[Call]) -> str:
 
 def clean_up_advice(control: Control, call: Call) -> str:
     """Return what to do before the replay of a call if a handler of its run has failed."""
-    if _cleans_up(call):
+    if call.is_clean_up_step:
         return ""
     with suppress(StateDenied):  # an account that may only call
         for call_id in control.store.traffic.restarts.failed_clean_ups(call.run_id):
@@ -68,8 +67,3 @@ def clean_up_advice(control: Control, call: Call) -> str:
                 f"first run `flowctl errors retry {call_id[:12]}`"
             )
     return ""
-
-
-def _cleans_up(call: Call) -> bool:
-    pointer = read_pointer(call.canvas)
-    return pointer is not None and pointer.cleans_up

@@ -90,10 +90,10 @@ def _refuse_report(
     control: Control, call: Call, steps: Sequence[Call], advise: ReplayAdvice, *, is_edited: bool
 ) -> None:
     if _is_incomplete(call):
-        advice = Advice(
-            f"retry the failed value instead, which flowctl trace {call.id} shows; "
-            f"if none has failed: {_send_again_remedy(call)}",
-            gives_up="run",
+        ending = _give_up_advice(call)
+        advice = ending._replace(
+            text=f"retry the failed value instead, which flowctl trace {call.id} shows; "
+            f"if none has failed: {ending.text}"
         )
         raise advice.as_refusal(
             f"call {call.id} of {call.socket} did not run, because a value is missing"
@@ -106,7 +106,8 @@ def _refuse_report(
     if not steps:
         refuse_left_steps(control, call)
         _refuse_final(control, call, advise)
-        advice = Advice(f"{_send_again_remedy(call)}; see flowctl trace {call.id}", gives_up="run")
+        ending = _give_up_advice(call)
+        advice = ending._replace(text=f"{ending.text}; see flowctl trace {call.id}")
         raise advice.as_refusal(
             f"call {call.id} reports a failed composition that has no failed step to retry"
         )
@@ -203,9 +204,8 @@ def refuse_left_steps(control: Control, call: Call) -> None:
         else:
             reason = "was purged"
             remedy = "restore its message, if `flowctl queue trash` lists it"
-        advice = Advice(
-            f"to continue the run, {remedy}; {_send_again_remedy(call)}", gives_up="run"
-        )
+        ending = _give_up_advice(call)
+        advice = ending._replace(text=f"to continue the run, {remedy}; {ending.text}")
         raise advice.as_refusal(
             f"call {call.id} has stopped at its step {step.socket}, which {reason}"
         )
@@ -224,10 +224,13 @@ def refuse_relay(call: Call) -> None:
         )
 
 
-def _send_again_remedy(call: Call) -> str:
-    return (
+def _give_up_advice(call: Call) -> Advice:
+    if call.is_clean_up_step:  # the cancellation of its run does not end it
+        return Advice(f"flowctl errors rm {call.id[:12]} gives it up", gives_up="call")
+    return Advice(
         "to send it again, which repeats all steps and needs a new key, first end this run: "
-        f"flowctl cancel --run {call.run_id}"
+        f"flowctl cancel --run {call.run_id}",
+        gives_up="run",
     )
 
 
