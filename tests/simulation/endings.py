@@ -82,7 +82,8 @@ class Endings:
 
     def _has_plain_input(self, call: Call) -> bool:
         has_run = call.failure is not None and call.failure.type == "DrawnError"
-        return has_run and not call.canvas and self._is_recorded(call)
+        lacks_input = self._control.store.traffic.calls.without_input([call.id])  # `track: none`
+        return has_run and not (call.canvas or lacks_input) and self._is_recorded(call)
 
     def retry_letters(self) -> Iterator[Violation]:
         """Send the dead letters back by `flowctl queue retry`, one of them first; then retry the others."""

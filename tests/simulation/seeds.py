@@ -141,7 +141,10 @@ TESTED = (
         (433, 612, 1010, 1228, 2360, 2522, 3044),
         (1624, 2638, 2652, 2957, 3122, 3415, 3956, 200065),
     ),
-    Seeds("repaired-extensions", SERIES["extensions"], (136, 149), (145, 193, 196, 16541013)),
+    Seeds(
+        "repaired-extensions", SERIES["extensions"], (136, 149), (145, 193, 196, 16541013, 32017039)
+    ),
+    Seeds("repaired-advice", SERIES["advice"], (), (32017035,)),
     Seeds(
         "repaired-combined", SERIES["combined"], (), (25, 10958627, 10958633, 10958655, 16541000)
     ),
