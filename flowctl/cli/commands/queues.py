@@ -193,7 +193,7 @@ def retry(
     """Move dead letters of a task back to their queues; usually, `flowctl errors retry` fits.
 
     Those of cancelled calls and runs stay: use `flowctl replay` to run them again. If a failure was
-    replayed, or an error plug has handled it, it warns of that, and asks on a terminal.
+    replayed, or handled by an error plug, the command warns, and asks on a terminal.
     """
     from flowctl.services.calls import handled_failures  # other commands here do not need it
 

@@ -32,21 +32,24 @@ def of_calls(control: Control, calls: Sequence[Call]) -> dict[str, list[str]]:
 
 def warning(control: Control, calls: Sequence[Call], runs: Mapping[str, Sequence[str]]) -> str:
     """Return the warning before calls run again, or nothing; `runs` is from `of_calls`."""
-    if not runs:
-        return ""
-    first, *others = runs
-    more = f", like {plural(len(others), 'other call')}" if others else ""
     clean_ups = [call for call in calls if call.id in runs and call.is_clean_up_step]
     replayed_runs = of_ids(control, (call.run_id for call in clean_ups))
-    for call in clean_ups:
-        if run_ids := replayed_runs.get(call.run_id):
-            return (
-                f"call {call.id[:12]} is of a run that was already {replayed_text(run_ids)}{more}; "
-                "the call cleans up, and can undo the work of that replay"
-            )
-    return (
-        f"call {first[:12]} was already {replayed_text(runs[first])}{more}; this repeats its work"
-    )
+    undoing = {call.id for call in clean_ups if call.run_id in replayed_runs}
+    warnings = []
+    if repeating := [call_id for call_id in runs if call_id not in undoing]:
+        warnings.append(f"{_already_replayed(repeating, runs)}; this repeats its work")
+    if undoing:
+        warnings.append(
+            f"the run of {_already_replayed(sorted(undoing), runs)}; "
+            "the call cleans up, and can undo the work of that replay"
+        )
+    return "; ".join(warnings)
+
+
+def _already_replayed(call_ids: Sequence[str], runs: Mapping[str, Sequence[str]]) -> str:
+    first, *others = call_ids
+    more = f", like {plural(len(others), 'other call')}" if others else ""
+    return f"call {first[:12]} was already {replayed_text(runs[first])}{more}"
 
 
 def replay_warning(control: Control, calls: Sequence[Call]) -> str:

@@ -4,6 +4,8 @@ import pytest
 
 from flowctl import parallel
 from flowctl.services.calls import failed_calls
+from flowctl.tui.core.targets import Target
+from flowctl.tui.views import calls, errors
 from tests.advice import run_command
 from tests.billing_app import (
     BROKEN,
@@ -54,6 +56,28 @@ def test_a_failed_undo_comes_before_a_replay(flow):
     assert advice in output(flow, "errors", "retry", call_of(handle, "charge"))
     assert advice in output(flow, "replay", handle.id)
     assert "can undo the work of that replay" in output(flow, "errors", "retry", handler)
+
+
+def test_the_warning_of_an_undo_does_not_hide_that_of_repeated_work(flow):
+    BROKEN.update({"a", "undo"})
+    handles = [provision.send("a"), charge.send("a")]
+    BROKEN.clear()
+    for handle in handles:
+        output(flow, "replay", handle.id)
+    text = output(flow, "errors", "retry", call_of(handles[0], "undo"), handles[1].id)
+    assert "can undo the work of that replay" in text
+    assert "this repeats its work" in text
+
+
+def test_the_cockpit_warns_before_a_deletion_frees_a_replayed_key(flow):
+    BROKEN.add("a")
+    handle = charge.options(key="k").send("a")
+    BROKEN.clear()
+    output(flow, "replay", handle.id)
+    actions = {action.id: action for action in (*calls.CHANGES, *errors.CHANGES)}
+    for kind, name in [("call", handle.id), ("failure", "tasks.charge ValueError")]:
+        preview = actions[f"{kind}.forget"].effect.preview
+        assert "frees" in str(preview(flow._control, Target(kind, name, "tenants")))
 
 
 def test_a_replay_by_tag_reports_that_it_skips_an_undone_saga(flow):
