@@ -17,7 +17,7 @@ from agentd.worker.executors.executor_manager import ExecutorManager
 from agentd.worker.executors.many_calls import ConcurrentExecutor
 from agentd.worker.executors.process import ExecutorProcess
 from agentd.worker.executors.serial import SerialExecutor
-from agentd.worker.intake.prefetch import MeanDuration
+from agentd.worker.intake.pace import MeanDuration
 from flowctl.base.clock import SystemClock
 from tests.flows import processor
 from tests.inbox import until

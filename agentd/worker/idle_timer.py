@@ -54,11 +54,9 @@ class IdleTimer:
         self._since = self._clock.monotonic()
         self._least = 0.0
 
-    def begin(self) -> bool:
-        """Record that a call runs; return whether it is the first."""
-        is_first = not self._has_begun
+    def begin(self) -> None:
+        """Record that a call runs."""
         self._has_begun = True
-        return is_first
 
     def max_prefetch(self, assignment: Assignment | None) -> int:
         """Return how many calls the worker may hold.

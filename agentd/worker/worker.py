@@ -21,13 +21,11 @@ from agentd.execution.identity import Identity
 from agentd.worker.applications.registry import application_of
 from agentd.worker.assignment_watcher import AssignmentWatcher
 from agentd.worker.call.active_call import ActiveCall, CallState
-from agentd.worker.call.joins import is_gathered
 from agentd.worker.call.streams import Stream
 from agentd.worker.command_mailbox import CommandMailbox
 from agentd.worker.commit.commits import CommitterCallbacks, commit_of, delay_commits, unrun_commits
 from agentd.worker.commit.committer import Committer
 from agentd.worker.commit.long_calls import (
-    CLAIMED_AFTER,
     SHOWN_AFTER,
     LongCalls,
     running_inputs,
@@ -46,16 +44,12 @@ from agentd.worker.executors.sides import Sides
 from agentd.worker.idle_timer import IdleTimer, idle_tick
 from agentd.worker.inbox import Inbox, Wakeup
 from agentd.worker.intake.admission import Admission, Decisions
-from agentd.worker.intake.consumer import CALLS, GATHERS, MAX_GATHERED, Consumer, Tag
+from agentd.worker.intake.consumer import Consumer, Tag
 from agentd.worker.intake.handover import Handover
-from agentd.worker.intake.partition_demand import (
-    Demand,
-    PartitionIntake,
-    max_taken_calls,
-    taken_calls,
-)
+from agentd.worker.intake.partition_demand import PartitionIntake, taken_calls
 from agentd.worker.intake.socket_changes import has_lost_socket, needs_new_parameters, new_tasks
 from agentd.worker.intake.triage import Key, Triage, key_of
+from agentd.worker.prefetch_control import PrefetchControl
 from agentd.worker.shutdown import Shutdown
 from agentd.worker.status_report import StatusReporter, is_paused, snapshot
 from agentd.worker.value_transfers import ValueTransfers
@@ -78,6 +72,7 @@ EAGER_MAX_DURATION = 0.05
 """Steps are eager only if calls take fewer seconds on average; else the broker costs little."""
 EAGER_MAX_AGE = 1.0
 """Seconds after a delivery at which the next step is published again."""
+_UNSTARTED = (CallState.RECEIVED, CallState.WAITING, CallState.SUSPECT, CallState.READY)
 _RELEASED = CallState.RELEASED  # saves the slow look-up of an enum member
 
 
@@ -99,13 +94,8 @@ class Worker:
         self._assignment: Assignment | None = None
         self._executor_assignment: Assignment | None = None
         """The assignment with which executors start; the first one is known before it applies."""
-        self._has_stuck_gathers = False
-        """Whether calls with complete gathers wait while every executor is in a long call."""
         self._next_tick = 0.0
         self._supervise_at = self._timeout_at = inf
-        self._prefetch = 0
-        self._desired_prefetch = 0
-        """What the executors last needed; rates and claimed calls make `_prefetch` smaller."""
         self._has_timeouts = False
         callbacks = ExecutorCallbacks(
             self._on_ended,
@@ -128,6 +118,10 @@ class Worker:
         self._partitions = PartitionIntake()
         self._long_calls = LongCalls(self._identity.worker, self._clock)
         self._consumer = self._make_consumer(control)
+        self._consumer.on_blocking = self._inbox.callback_for(self._unblock)
+        self._prefetch = PrefetchControl(
+            self._sides, self._admission, self._triage, self._consumer, self._partitions
+        )
         self._lingering = Lingering(self._admission, self._consumer, self._in_flight, self._clock)
         self._handover = Handover(control, self._consumer, self._in_flight.values())
         self._watcher = self._make_watcher(control)
@@ -241,10 +235,12 @@ class Worker:
             self._admit(())
         self._supervise_at = self._executors.supervise()
         self._consumer.send_due_acks()
+        if self._clock.monotonic() >= self._prefetch.due:
+            self._set_prefetch()
 
     def _next_work(self) -> float:
         """Return when there is something to do without an event."""
-        times = [self._next_tick, self._supervise_at, self._consumer.acks_due]
+        times = [self._next_tick, self._supervise_at, self._consumer.acks_due, self._prefetch.due]
         if self._admission.backlogs.is_used and self._admission.waiting:
             times.append(self._admission.backlogs.count_due)
         if self._has_timeouts:
@@ -452,7 +448,7 @@ class Worker:
 
     def _is_free(self, now: float) -> bool:
         """Return whether this worker accepts calls, and nothing would delay the next one."""
-        is_consuming = self._prefetch > 0 and not self.shutdown.has_begun
+        is_consuming = self._prefetch.is_open and not self.shutdown.has_begun
         is_delayed = self._admission.waiting or self._admission.delay(now)
         return is_consuming and not is_delayed and self._stable.has_room()
 
@@ -466,12 +462,10 @@ class Worker:
             self._committer.count_ready(self._admission.backlogs.to_count(self._admission.now))
         if decisions.fetches:
             self._value_transfers.fetch(decisions.fetches)
-        canary_needs_more = (
-            self._admission.canary
-            and 0 < self._desired_prefetch < self._executors.desired_prefetch()
-        )
-        if (has_started and self._idle_timer.begin()) or canary_needs_more:
-            self._set_prefetch()
+        if has_started:
+            self._idle_timer.begin()
+        if has_started or calls:
+            self._prefetch.note_change()
 
     def _on_counted(self, filled: Sequence[QueueName]) -> None:
         # Lower priorities do not wait for calls that cannot end.
@@ -541,9 +535,7 @@ class Worker:
         commits = [commit_of(call, outcome) for call, outcome in ended]
         linger = self._executors.linger(commits, self._admission.waiting)
         self._committer.commit(commits, self._lingering.seconds(commits, linger))
-        # Calls turned out to be shorter than assumed
-        if 1.5 * self._desired_prefetch < self._executors.desired_prefetch():
-            self._set_prefetch()
+        self._prefetch.note_change()
 
     def _on_yielded(self, call: ActiveCall) -> None:
         self._value_transfers.pass_on_yielded(call, partial(self._committer.stream, call))
@@ -661,69 +653,23 @@ class Worker:
         is_closed = assignment is None or assignment.processor.closed or is_paused(assignment)
         is_unable = self.shutdown.has_begun or bool(self._reporter.reason)
         accepts = not (self._handover.check() or is_closed or is_unable)
-        # While every executor is in a long call, further deliveries would only wait.
-        is_stuck = self._stable.is_stuck()
-        self._desired_prefetch = 0 if is_stuck else self._executors.desired_prefetch()
-        running = self._executors.running_calls()
-        # A claimed call occupies an executor, but is acknowledged: the broker does not count it.
-        claimed = sum(call.state is CallState.CLAIMED for call in running)
-        limit = min(
-            self._admission.rate.max_prefetch(len(running) + self._sides.extra, TICK),
-            self._idle_timer.max_prefetch(assignment),
-        )
-        # Without the parameters of its task, a join would be complete with its first value.
-        may_receive = accepts and self._partitions.has_loaded
-        self._prefetch = min(max(0, self._desired_prefetch - claimed), limit) if may_receive else 0
-        waiting = self._admission.waiting
-        self._has_stuck_gathers = is_stuck and (
-            self._has_stuck_gathers or any(map(is_gathered, waiting))
-        )
-        by_lane = {
-            CALLS: self._prefetch,
-            GATHERS: MAX_GATHERED if may_receive and not self._has_stuck_gathers else 0,
-        }
-        for socket in self._triage.separate:
-            by_lane[socket] = self._prefetch_of_socket(socket, running, limit)
-        self._apply_prefetch(by_lane, accepts=accepts)
-        self._admission.backlogs.set_prefetch(self._prefetch)
-        if not accepts or is_stuck or self._has_overdue_calls():
+
+        most = self._idle_timer.max_prefetch(assignment)
+        calls = self._in_flight.values()
+        demand = self._committer.demand
+        if self._prefetch.apply(assignment, calls, demand, accepts=accepts, most=most):
             self._give_back(keeps_batches=accepts)
 
-    def _has_overdue_calls(self) -> bool:
-        """Return whether a call of a canary or of a low priority nears the broker's ack timeout."""
-        admission = self._admission
-        if admission.canary and admission.canary.is_overdue(admission.now):
-            return True
-        if not (admission.waiting and admission.backlogs.is_used):
-            return False
-        return self._clock.monotonic() - admission.waiting[-1].delivered > CLAIMED_AFTER
-
-    def _prefetch_of_socket(self, socket: str, running: Sequence[ActiveCall], limit: int) -> int:
-        """Return the prefetch of a socket with a separate lane; `limit` is the processor's."""
-        desired, in_batches = self._executors.batch_prefetch(socket, self._prefetch)
-        by_rate = self._admission.max_prefetch_of_socket(socket, running, limit, TICK)
-        return min(desired, by_rate + in_batches)
-
-    def _apply_prefetch(self, by_lane: dict[str, int], *, accepts: bool) -> None:
-        """Set the prefetch of each lane, and how many held calls the committer takes."""
-        of_intake = self._partitions.prefetch_by_lane(accepts=accepts)
-        blocked = self._deliveries_of_blocked()
-        self._consumer.set_prefetch(by_lane | of_intake, blocked, accepts=accepts)
-        capacity = sum(executor.capacity for executor in self._stable.pool.within_size())
-        useful = max_taken_calls(self._stable.pace, capacity) + self._sides.extra
-        max_taken = min(self._prefetch, useful)
-        if demand := self._partitions.change(Demand(self._assignment, accepts, max_taken, by_lane)):
-            self._committer.demand(demand)
-
-    def _deliveries_of_blocked(self) -> list[tuple[QueueName, Tag]]:
-        blocked = self._triage.blocked
-        calls = self._in_flight.values() if blocked else ()
-        return [
-            (call.route.queue, tag)
-            for call in calls
-            if call.route.socket.name in blocked
-            for tag in call.tags.copy()  # the committer takes them
-        ]
+    def _unblock(self, tags: Sequence[Tag]) -> None:
+        """Settle deliveries that keep others from their queue: return calls, or claim them."""
+        blocking = set(tags)
+        calls = [call for call in self._in_flight.values() if not blocking.isdisjoint(call.tags)]
+        begun, claims = self._long_calls.claim_now(calls)
+        if claims:
+            self._committer.record_running(begun, claims, (), running_inputs(calls, begun))
+        if any(call.state in _UNSTARTED for call in calls):
+            self._give_back()
+        self._set_prefetch()
 
     def _give_back(self, *, keeps_batches: bool = False) -> None:
         """Return calls that have not started, so that other workers may run them."""

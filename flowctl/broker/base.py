@@ -153,6 +153,12 @@ class Broken(Struct, frozen=True, kw_only=True):
 class Subscription(Protocol):
     """A consumer of some queues. All methods may be called from any thread."""
 
+    on_blocking: Callable[[Sequence[tuple[int, int]]], None] | None
+    """Gets the tags of deliveries that must be settled before others can return to their queue.
+
+    It is called repeatedly, in a thread of the broker, and must not block.
+    """
+
     def add(self, queues: Iterable[QueueName]) -> None:
         """Consume from these queues as well."""
         ...
@@ -161,11 +167,13 @@ class Subscription(Protocol):
         """Stop consuming from these queues; deliveries already made stay valid."""
         ...
 
-    def window(self, prefetch: int, *, is_busy: bool = False) -> None:
+    def window(self, prefetch: int, *, is_busy: bool = False, singly: bool = False) -> None:
         """Set the prefetch: at most `prefetch` unacknowledged deliveries; 0 pauses deliveries.
 
         With `is_busy`, such a pause lasts only until the receiver has room again. Empty queues may
         then keep their consumers; messages that arrive meanwhile still go to other receivers.
+
+        With `singly`, each further delivery costs more, but never blocks the return of another.
         """
         ...
 
@@ -174,13 +182,14 @@ class Subscription(Protocol):
         ...
 
     def nack(self, tags: Sequence[tuple[int, int]]) -> None:
-        """Return deliveries to their queues."""
+        """Return deliveries to their queues, at the latest when all others are settled."""
         ...
 
-    def flush(self) -> None:
+    def flush(self) -> set[QueueName]:
         """Wait until earlier acknowledgements and returns are with the broker; not in a callback.
 
-        Deliveries that have reached this process are passed on before it returns.
+        Deliveries that have reached this process are passed on before it returns, as far as the
+        prefetch allows. Return the queues of the others, which the broker does not count as ready.
         """
         ...
 

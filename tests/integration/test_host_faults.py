@@ -110,7 +110,7 @@ def test_a_worker_without_the_database_returns_messages_only_while_a_scheduler_l
             sign.update()
             until(lambda: watch.check() and call.tags != [delivery.tag], "it is returned")
             (again,) = inbox.wait(1)
-        assert not call.merge(again), "its redelivery must not be acknowledged as a duplicate"
+        assert again.tag not in call.merge(again), "its redelivery is no duplicate"
         proxy.restore()
         until(lambda: control.store.revision() >= 0, "the database answers")
         assert not watch.check()

@@ -101,7 +101,7 @@ def test_a_consumer_reports_the_queue_that_it_may_not_read_until_it_may(
     user: Callable[..., RabbitBroker], shared_rabbit: RabbitServer, queue: str,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:  # fmt: skip
-    monkeypatch.setattr("flowctl.broker.rabbit.consume.REFUSED_PAUSE", 0.2)
+    monkeypatch.setattr("flowctl.broker.rabbit.queue_lookups.REFUSED_PAUSE", 0.2)
     owner = RabbitBroker(shared_rabbit.url)
     other = f"open.{new_id()[:8]}"
     owner.declare([QueueSpec(name=other)])

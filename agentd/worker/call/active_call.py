@@ -25,6 +25,7 @@ from flowctl.model.calls.dropped_sends import DroppedSends
 from flowctl.model.calls.field_paths import Scalar, StoredField, with_fields
 from flowctl.model.calls.held_calls import LimitPlace
 from flowctl.model.calls.inputs import ARGUMENTS, as_json
+from flowctl.model.calls.keyed_inputs import has_other_arguments
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.tags import TagRow
@@ -305,25 +306,30 @@ class ActiveCall(Struct):
             return due
         return inf if self.stream.is_waiting else due + self.stream.waited
 
-    def merge(self, delivery: Delivery) -> bool:
-        """Add another delivery of the message; return whether it is a duplicate to be acknowledged.
+    def merge(self, delivery: Delivery) -> list[tuple[int, int]]:
+        """Add another delivery of the message; return the tags that are to be acknowledged now.
 
-        After a lost connection it is the same delivery again, and replaces the old one. For an
-        eager step it replaces the entry in the outbox, which somebody has published.
+        A redelivery replaces the earlier delivery: after a lost connection or a partition, the new
+        one is the only copy. For an eager step it replaces the entry in the outbox, which somebody
+        has published.
         """
         generation = _generation(delivery.tag)
         if self.outbox_entry is not None and self.state is not CallState.CLAIMED:
             self.outbox_entry = None
             valid = [tag for tag in self.take_tags() if _generation(tag) == generation]
             self.tags += [*valid, delivery.tag]
-            return False
-        if self.tags and _generation(self.tags[0]) != generation:
-            self.tags.clear()
-            self.tags.append(delivery.tag)
-            return False
+            return []
+
         if delivery.message.reply_to != self.message.reply_to:
             self.joined += (delivery.message,)
-        return True
+
+        is_same = delivery.redelivered and not has_other_arguments(self.message, delivery.message)
+        is_void = any(_generation(tag) != generation for tag in self.tags[:1])
+        if not (is_void or (is_same and self.tags)):
+            return [delivery.tag]
+        replaced = self.take_tags()
+        self.tags.append(delivery.tag)
+        return replaced
 
     def take_tags(self) -> list[tuple[int, int]]:
         """Remove and return the deliveries that are to be acknowledged or returned now."""

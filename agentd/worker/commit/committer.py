@@ -541,8 +541,8 @@ class Committer:
         # Commits must not wait for the broker.
         with suppress(Unavailable), within(_COUNT_SECONDS):
             depths = physical(self._control.broker).depth(queues)
-            self._consumer.flush()  # messages that were no longer ready must arrive first
-            filled = [queue for queue, depth in depths.items() if depth.ready]
+            withheld = self._consumer.flush()  # messages that were no longer ready arrive first
+            filled = [queue for queue, depth in depths.items() if depth.ready or queue in withheld]
         return filled
 
     def _run_unless_crash_loop(self, calls: Sequence[ActiveCall]) -> None:

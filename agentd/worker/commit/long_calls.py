@@ -2,7 +2,8 @@
 
 A call of milliseconds is recorded once, when it ends. After a second it is recorded as running.
 After five minutes its message is stored with its lease in the database and acknowledged,
-because the broker's acknowledgement timeout would redeliver it while it still runs.
+because the broker's acknowledgement timeout would redeliver it while it still runs. A call
+whose delivery keeps others from returning to their queue is claimed at once.
 
 If its processor has several workers, a call is also leased a second after its delivery, whether it
 has started or not. The worker of a copy relies on that (`duplicates.py`).
@@ -85,6 +86,13 @@ class LongCalls:
         ]
         # The database has the message of a held call anyway.
         return begun, [(item, self._claim(item)) for item in long if item.place is None]
+
+    def claim_now(
+        self, calls: Sequence[ActiveCall]
+    ) -> tuple[list[Call], list[tuple[ActiveCall, Claim]]]:
+        """Return the same as `due` for running calls, however young they are."""
+        begun = [self._begin(call) for call in calls if call.state is CallState.RUNNING]
+        return begun, [(call, self._claim(call)) for call in calls if call.state is CallState.SHOWN]
 
     def _begin(self, call: ActiveCall) -> Call:
         call.move(CallState.SHOWN)

@@ -26,7 +26,7 @@ from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallba
 from agentd.worker.executors.executor_manager import ExecutorManager
 from agentd.worker.executors.outcomes import from_cancellation
 from agentd.worker.intake.batching import OpenBatch, batch_of
-from agentd.worker.intake.prefetch import COMMIT_BATCH
+from agentd.worker.intake.pace import COMMIT_BATCH
 from flowctl.base.clock import Clock
 from flowctl.model.calls.messages import Message
 from flowctl.model.networks.flow import Socket
@@ -140,14 +140,14 @@ class BatchManager(ExecutorManager):
         """Return the calls that run or are queued in executors, with members instead of batches."""
         return self._with_members(super().calls())
 
-    def batch_prefetch(self, socket: str, prefetch: int) -> tuple[int, int]:
-        """Return how many calls of a socket to hold, and how many are in batches now.
+    def batch_prefetch(self, socket: str, prefetch: int) -> tuple[int | None, int]:
+        """Return how many calls of a socket make `prefetch` batches, and how many are in batches.
 
-        `prefetch` counts batches. One more is held, so that the next is full although the last is
-        not acknowledged.
+        One more batch is held, so that the next is full although the last is not acknowledged. The
+        first number is None for a socket without batches.
         """
         if not (prefetch and (batch := self._open.get(socket))):
-            return prefetch, 0
+            return 0 if socket in self._open else None, 0
         started = sum(call.route.socket.name == socket for call in self._with_members(()))
         size = batch.fitted or batch.rule.size
         most = max(MAX_HELD, (len(self._started) + 2) * size)

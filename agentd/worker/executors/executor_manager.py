@@ -2,10 +2,10 @@
 
 Outcomes are passed to `ExecutorCallbacks`; nothing is recorded or acknowledged here.
 
-From the mean duration of calls (`pace`), `intake/prefetch.py` derives the prefetch, the calls per
-executor (`ahead`), the calls that one executor gets before the next is used (`packed`), and how
-long outcomes wait to share a commit (`linger`). `pool.limit` is 0 unless executors run many calls
-at once. After the crash of such an executor, the calls wait in `pool.suspects` to run again.
+From the mean duration of calls (`pace`), `intake/pace.py` derives the calls per executor (`ahead`),
+the calls that one executor gets before the next is used (`packed`), and how long outcomes wait to
+share a commit (`linger`). `pool.limit` is 0 unless executors run many calls at once.
+After the crash of such an executor, the calls wait in `pool.suspects` to run again.
 """
 
 from __future__ import annotations
@@ -28,17 +28,13 @@ from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallba
 from agentd.worker.executors.outcomes import cut_short, from_cancellation
 from agentd.worker.executors.pool import START_LIMIT, Pool
 from agentd.worker.executors.process import ExecutorProcess, Phase
-from agentd.worker.intake.prefetch import (
+from agentd.worker.intake.pace import (
     AHEAD_SECONDS,
-    LONG,
-    SHARED_HELD,
     MeanDuration,
+    RecentEnds,
     ahead,
-    concurrent_prefetch,
     is_packed,
     linger,
-    serial_prefetch,
-    steady,
 )
 from flowctl.base.clock import Clock
 from flowctl.errors import FlowError, Malformed
@@ -70,10 +66,10 @@ class ExecutorManager:
     ) -> None:
         self.pool = Pool(selector, make)
         self.set_pace(MeanDuration())
+        self.recent = RecentEnds()
         self._selector = selector
         self._callbacks = callbacks
         self._clock = clock
-        self._prefetch = 0
         self._ended = EndedCalls()
         self._unflushed: set[Executor] = set()
 
@@ -135,33 +131,11 @@ class ExecutorManager:
         held = [call for executor in self.pool.busy_executors() for call in executor.calls]
         return [*held, *self.pool.suspects]
 
-    def is_stuck(self) -> bool:
-        """Return whether every executor that may have calls is full of long calls."""
+    def slots(self) -> int:
+        """Return how many calls the executors run at once."""
         if self.pool.limit:
-            late = self._clock.monotonic() - 2 * SHARED_HELD
-            return self.pool.is_full and all(call.started < late for call in self.running_calls())
-        return self._are_stuck(self.pool.within_size())
-
-    def _are_stuck(self, serving: Sequence[Executor]) -> bool:
-        late = self._clock.monotonic() - LONG
-        for executor in serving:
-            running = executor.running_calls()
-            if len(running) < executor.capacity or running[-1].started >= late:
-                return False
-        return bool(serving)
-
-    def desired_prefetch(self) -> int:
-        """Return how many deliveries to hold for the executors, including running calls."""
-        if limit := self.pool.limit:
-            depth = concurrent_prefetch(self.pace, limit) if self.pool.has_executors() else 0
-            self._prefetch = steady(self._prefetch, depth) if self._prefetch >= limit else depth
-            return self._prefetch
-        serving = self.pool.within_size()
-        capacity = len(serving)
-        depth = serial_prefetch(self.pace, capacity, stuck=self._are_stuck(serving))
-        are_short = depth > 2 * capacity  # for longer calls, each delivery matters
-        self._prefetch = steady(self._prefetch, depth) if are_short else depth
-        return self._prefetch
+            return self.pool.limit if self.pool.has_executors() else 0
+        return len(self.pool.within_size())
 
     def linger(self, ended: Sequence[Commit], waiting: Collection[ActiveCall]) -> float:
         """Return how long outcomes may wait for others: 0 if an executor is idle."""
@@ -286,6 +260,7 @@ class ExecutorManager:
         if ended:
             self.pool.stop_if_idle(executor)
             now = self._clock.monotonic()
+            self.recent.add([outcome.duration for _, outcome in ended], now)
             if not self._ended.add(ended, now) or not executor.calls:
                 self._report_ended(now)
 

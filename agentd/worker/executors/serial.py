@@ -24,7 +24,7 @@ from agentd.worker.executors import outcomes
 from agentd.worker.executors.executor import EndedCall, ExecutorCallbacks, MakeOutcome, call_head
 from agentd.worker.executors.interruption import DUMP_SECONDS, Interruption
 from agentd.worker.executors.process import ExecutorProcess, Phase
-from agentd.worker.intake.prefetch import AHEAD_SECONDS
+from agentd.worker.intake.pace import AHEAD_SECONDS
 from flowctl.base.clock import Clock
 from flowctl.model.calls.messages import Message
 

@@ -19,7 +19,6 @@ from agentd.worker.executors.canary import MAX_WAITING, Canary
 from agentd.worker.executors.executor import Executor, ExecutorCallbacks, MakeOutcome
 from agentd.worker.executors.pool import Pool
 from agentd.worker.intake.admission import Admission
-from agentd.worker.intake.prefetch import LONG
 from flowctl.base.clock import Clock
 from flowctl.model.calls.messages import Message
 from flowctl.model.cluster.placement import Assignment
@@ -52,8 +51,6 @@ class Sides:
         self._managers = [stable]
         self.report = "", ""
         """The rollout whose canary is loaded or has failed, and why it has."""
-        self.extra = 0
-        """The part of the last `desired_prefetch` that is for canaries."""
 
     @property
     def in_use(self) -> BatchManager | Sides:
@@ -137,26 +134,16 @@ class Sides:
                 executors.close()
                 self._former.remove(former)
                 self._managers = [other for other in self._managers if other is not executors]
-                self.extra = 0
 
-    def desired_prefetch(self) -> int:
-        """Return the prefetch of the stable side plus the calls that canaries hold.
-
-        For short calls it changes in steps, because each change makes RabbitMQ start or cancel a
-        consumer.
-        """
-        stable_prefetch = self.stable.desired_prefetch()
+    @property
+    def extra(self) -> int:
+        """The calls that canaries hold; they come on top of the prefetch of the stable side."""
         held = sum(len(manager.calls()) for manager in self._managers[1:])
-        held += min(len(self._canary.line.waiting), MAX_WAITING) if self._canary else 0
-        step = stable_prefetch // 4 if self.stable.pace.mean < LONG else 0
-        self.extra = (held // step + 1) * step if step > 1 else held
-        return stable_prefetch and stable_prefetch + self.extra
+        return held + (min(len(self._canary.line.waiting), MAX_WAITING) if self._canary else 0)
 
-    def batch_prefetch(self, socket: str, prefetch: int) -> tuple[int, int]:
+    def batch_prefetch(self, socket: str, prefetch: int) -> tuple[int | None, int]:
         """Return the numbers of the stable side, plus the calls that canaries hold."""
-        stable_prefetch, batched = self.stable.batch_prefetch(
-            socket, prefetch and max(1, prefetch - self.extra)
-        )
+        stable_prefetch, batched = self.stable.batch_prefetch(socket, prefetch)
         return stable_prefetch and stable_prefetch + self.extra, batched + self.extra
 
     # The others are those of `BatchManager`: of the stable side, or of all.

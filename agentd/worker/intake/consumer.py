@@ -9,16 +9,17 @@ prefetch, or would fill the shared prefetch and keep the calls of other sockets 
 - Batches need a multiple of the prefetch.
 - A socket whose calls wait for room in a full queue moves to a separate lane meanwhile.
 
-Each lane has further ones for high and low priorities, with the same prefetch.
+Each lane has further ones for high and low priorities.
 """
 
 from __future__ import annotations
 
 import threading
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import partial
 from math import inf
+from typing import NamedTuple
 
 from msgspec import structs
 
@@ -29,7 +30,7 @@ from flowctl.model.calls.messages import NORMAL, rank_of
 
 CALLS = "calls"
 GATHERS = "gathers"
-"""The shared lanes; others have the name of their socket. `LANE:…` has the prefetch of `LANE`."""
+"""The shared lanes; others have the name of their socket. `LANE:…` is of the same kind."""
 _MAX_LANES = 1 << 16
 MAX_GATHERED = 256
 """Values for gathers that a worker holds at once; one transaction stores them."""
@@ -39,8 +40,6 @@ MAX_ACK_DELAY = 0.25
 """Seconds for which `ack_later` collects acknowledgements after the first one."""
 _SUBSCRIBE_SECONDS = 8.0
 """The longest wait of a new lane for the broker; the agent kills a worker after 20 s of silence."""
-_DELAYED_SHARE = 4
-"""Delayed acknowledgements use at most a quarter of the prefetch of a queue."""
 
 Tag = tuple[int, int]
 """Identifies a delivery for its acknowledgement: a generation, and a serial number within it.
@@ -48,6 +47,19 @@ Tag = tuple[int, int]
 The generation changes when the connection to the broker is lost.
 """
 Receive = Callable[[Sequence[Delivery | Broken]], None]
+
+
+class Windows(NamedTuple):
+    """The prefetch of all lanes."""
+
+    by_lane: Mapping[str, int] = {}
+    """A missing `LANE:…` has the prefetch of `LANE`."""
+    accepts: bool = False
+    """Whether a prefetch of 0 means that the worker is only busy."""
+    singly: Collection[str] = ()
+    """The lanes whose calls are fetched singly."""
+    for_ended: int = 0
+    """How many ended calls may stay unacknowledged without delaying deliveries."""
 
 
 def ranked_lane(lane: str, rank: int) -> str:
@@ -69,6 +81,8 @@ class Consumer:
         receive: Receive,
         on_state: Callable[[bool, str], None],
     ) -> None:
+        self.on_blocking: Callable[[Sequence[Tag]], None] = lambda _tags: None
+        """See `Subscription.on_blocking`."""
         self._broker = broker
         self._name = name
         self._receive = receive
@@ -76,8 +90,9 @@ class Consumer:
         self._queues: dict[str, frozenset[QueueName]] = {CALLS: frozenset()}
         """By lane; a lane keeps its position, which is its number."""
         self._subscriptions: dict[int, Subscription] = {}
-        self._prefetch_by_lane: Mapping[str, int] = {}
-        self._accepts = False
+        self._windows = Windows()
+        self._applied: dict[int, tuple[int, bool, bool]] = {}
+        """By the number of the lane: the last arguments of `Subscription.window`."""
         self._left_behind = Counter[str]()
         """By lane, the deliveries that do not count for its prefetch."""
         self._clock = clock
@@ -123,12 +138,15 @@ class Consumer:
                 on_state=None if number else self._on_state,
                 name=self._name,
             )
+        subscription.on_blocking = partial(self._on_blocking_in, number)
         if parts:  # their first sender may still be creating them
             subscription.add(parts)
         # A new dict: other threads iterate over it.
         self._subscriptions = {**self._subscriptions, number: subscription}
-        if size := self._prefetch_of(lane):
-            subscription.window(size, is_busy=self._accepts)
+        self._apply_windows()
+
+    def _on_blocking_in(self, number: int, tags: Sequence[Tag]) -> None:
+        self.on_blocking([_to_worker_tag(tag, number) for tag in tags] if number else tags)
 
     def _receive_in(self, number: int, batch: Sequence[Delivery | Broken]) -> None:
         self._receive(
@@ -138,37 +156,40 @@ class Consumer:
             ]
         )
 
-    def set_prefetch(
-        self,
-        prefetch_by_lane: Mapping[str, int],
-        moved: Iterable[tuple[QueueName, Tag]] = (),
-        *,
-        accepts: bool = False,
-    ) -> None:
+    def call_lanes(self, sockets: Iterable[str]) -> list[str]:
+        """Return the lanes of calls, including those of these sockets that have none yet."""
+        lanes = dict.fromkeys([*self._queues, *sockets])
+        kinds = {CALLS, *sockets}
+        return [lane for lane in lanes if lane.partition(":")[0] in kinds]
+
+    def lane_of(self, tag: Tag) -> str:
+        """Return the lane of a delivery."""
+        number = _lane_number(tag)
+        return list(self._queues)[number] if number else CALLS
+
+    def set_prefetch(self, windows: Windows, moved: Iterable[tuple[QueueName, Tag]] = ()) -> None:
         """Set the prefetch of lanes.
 
         `moved` are deliveries with their queues. They do not count for a lane that their queue has
-        left. While the worker `accepts` calls, a prefetch of 0 means that it is only busy.
+        left.
         """
-        lanes = list(self._queues)
-        before = [self._prefetch_of(lane) for lane in lanes]
-        self._prefetch_by_lane = prefetch_by_lane
-        has_stopped = self._accepts and not accepts
-        self._accepts = accepts
+        self._windows = windows
         self._left_behind.clear()
-        deliveries = Counter((queue, _lane_number(tag)) for queue, tag in moved)
-        for (queue, number), count in deliveries.items():
-            if queue not in map(whole_queue, self._queues[lanes[number]]):
-                self._left_behind[lanes[number]] += count
-        for number, subscription in self._subscriptions.items():
-            if (size := self._prefetch_of(lanes[number])) != before[number] or has_stopped:
-                subscription.window(size, is_busy=accepts)
+        deliveries = Counter((queue, self.lane_of(tag)) for queue, tag in moved)
+        for (queue, lane), count in deliveries.items():
+            if queue not in map(whole_queue, self._queues[lane]):
+                self._left_behind[lane] += count
+        self._apply_windows()
 
-    def _prefetch_of(self, lane: str) -> int:
-        size = self._prefetch_by_lane.get(
-            lane, self._prefetch_by_lane.get(lane.partition(":")[0], 0)
-        )
-        return size + self._left_behind[lane] if size else 0
+    def _apply_windows(self) -> None:
+        by_lane, accepts, singly, _ = self._windows
+        for number, lane in enumerate(self._queues):
+            size = by_lane.get(lane, by_lane.get(lane.partition(":")[0], 0))
+            window = size and size + self._left_behind[lane], accepts, lane in singly
+            subscription = self._subscriptions.get(number)
+            if subscription and window != self._applied.get(number):
+                self._applied[number] = window
+                subscription.window(window[0], is_busy=accepts, singly=lane in singly)
 
     def ack(self, tags: Sequence[Tag]) -> None:
         """Acknowledge deliveries."""
@@ -178,9 +199,7 @@ class Consumer:
 
     def room_for_ended(self) -> int:
         """Return how many ended calls may stay unacknowledged without delaying deliveries."""
-        return self._prefetch_by_lane.get(CALLS, 0) // (
-            _DELAYED_SHARE * max(1, len(self._queues[CALLS]))
-        )
+        return self._windows.for_ended
 
     def ack_later(self, tags: Sequence[Tag]) -> None:
         """Acknowledge deliveries together with those that follow soon, if the prefetch has room.
@@ -216,13 +235,13 @@ class Consumer:
             if subscription := self._subscriptions.get(number):
                 subscription.nack(lane_tags)
 
-    def flush(self) -> None:
+    def flush(self) -> set[QueueName]:
         """Wait until the deliveries that have reached this process are received, in all lanes.
 
-        The lanes share a thread.
+        Return the queues of those for which the prefetch has no room.
         """
-        if first := self._subscriptions.get(0):  # it is missing until the broker has answered
-            first.flush()
+        subscriptions = self._subscriptions.values()
+        return {queue for subscription in subscriptions for queue in subscription.flush()}
 
     def close(self) -> None:
         """Stop consuming and return all unacknowledged deliveries."""

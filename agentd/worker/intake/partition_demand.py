@@ -11,7 +11,6 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct, structs
 
 from agentd.worker.call.active_call import SUSPECT_AFTER, ActiveCall
-from agentd.worker.intake.prefetch import MeanDuration
 from agentd.worker.intake.triage import Triage, local_delivery
 from flowctl.model.addresses import QueueName, SocketName, priority_queue, whole_queue
 from flowctl.model.calls.held_calls import LimitPlace, TakenCall
@@ -19,9 +18,7 @@ from flowctl.model.calls.messages import Outgoing, rank_of
 from flowctl.model.cluster.placement import Assignment
 
 INTAKE_PREFETCH = 2000
-"""Messages of one queue that are being stored. It never changes: RabbitMQ would add a consumer."""
-TAKEN_SECONDS = 0.05
-"""Seconds of work per executor that are taken ahead; other partitions' calls may wait for them."""
+"""Messages of one queue that are being stored. It is fixed: two consumers would mix them."""
 MAX_LINGER = 0.02
 """Seconds that an outcome waits for others: the next call of its partition waits for its commit."""
 
@@ -114,17 +111,6 @@ def held_lengths(assignment: Assignment) -> dict[QueueName, int]:
         and plug.queue in queues
         and not (plug.name in assignment.unpaced and plug.spec.target in sharing)
     }
-
-
-def max_taken_calls(pace: MeanDuration, capacity: int) -> int:
-    """Return how many taken calls to hold for executors that run `capacity` calls at once.
-
-    >>> max_taken_calls(MeanDuration(mean=0.2, seen=50), 4)
-    4
-    >>> max_taken_calls(MeanDuration(mean=0.01, seen=50), 4)
-    24
-    """
-    return capacity * (1 + int(TAKEN_SECONDS / max(pace.mean, 1e-6)) if pace.known else 1)
 
 
 def taken_calls(

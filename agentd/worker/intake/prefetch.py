@@ -1,161 +1,143 @@
-"""How many calls a worker holds, from the measured duration of its calls. Pure.
+"""Decides how many calls a worker holds. Pure.
 
-For long calls there are as many deliveries as executors, so that no worker holds calls that another
-could run; for shorter ones there is one more. Calls of milliseconds get enough in flight to fill
-the pipe and the group commit, which is still only a fraction of a second of work.
+A call that waits in one worker cannot start in another. So a worker holds one call for each of its
+*slots* (the calls that its executors run at once), and only as many *spare* calls as its slots will
+start within a fraction of a second. Without spare calls, a slot is idle while the next is fetched.
+
+The spare calls follow from the calls that have ended just now, because a mean over earlier calls
+says nothing about the next batch. With four slots:
+
+    recent calls         spare calls   fetched
+    none, or of 2 s      0             singly
+    of 0.1 s             2             singly
+    of 1 ms              about 780     in bulk
+
+A call that was fetched *singly* can be returned at once. Calls *in bulk* cost the broker much less,
+but return only together. When calls turn out longer than those before them, more wait than there
+should be spare calls, and the worker returns them.
+
+Each lane (`consumer.py`) may fill the slots that the other lanes leave.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from math import inf
+from typing import NamedTuple
 
-HELD_SECONDS = 0.1
-"""Seconds of work per executor that may wait in the worker; see `_seconds_to_hold`."""
-SHARED_HELD = 0.6
-"""The same for executors with many calls."""
-AHEAD_SECONDS = 0.01
-"""Seconds of work that may be queued in one executor behind the running call."""
+from agentd.worker.intake.pace import MEASURED, OVERHEAD, RECENT, RecentEnds, seconds_to_hold
+
 LONG = 0.3
 """Duration from which the time to fetch the next call afterwards does not matter."""
-COMMIT_BATCH = 16
-"""Number of outcomes to collect before a commit, if no sender waits for them."""
-MAX_LINGER = 0.04
-"""Maximum seconds that an outcome waits for others."""
-LAST_BATCH = 256
-LAST_SHARE = 0.7
-"""For outcomes that send nothing: their number, and the share of the held work for which they wait.
-The rest of the held calls run during the commit."""
-SHORT = 0.0001
-"""Duration below which a call costs less than waking another process."""
+SHARED_LONG = 1.2
+"""The same in executors with many calls. Their calls often end together."""
+PATIENCE = 0.05
+"""Seconds for which more calls than the spare ones may wait."""
 MAX_PREFETCH = 1024
-MAX_AHEAD = 64
-_OVERHEAD = 0.00005
-"""Seconds that a worker needs for a call, however short its function is."""
-_MEASURED = 8
-"""Number of calls before the mean is used."""
-_WEIGHT = 0.05
+MAX_SINGLY = 128
+"""Largest prefetch, and most recent calls, with which calls are fetched singly."""
+TAKEN_SECONDS = 0.05
+"""Seconds of held calls per slot that are taken ahead; other partitions may wait for them."""
+_GROWTH = 4
+"""Spare calls that one recent call justifies."""
+_REVIEW = 0.1
 _TOLERATED = 10
-"""A prefetch is kept until the desired one differs by more than this fraction of it."""
+"""The spare calls in bulk change only by more than this fraction: each change costs a consumer."""
 
 
-@dataclass(slots=True)
-class MeanDuration:
-    """Moving mean of the duration of calls, in seconds."""
+class Load(NamedTuple):
+    """What a worker does at one moment; times are monotonic seconds."""
 
-    mean: float = 0.0
-    seen: int = 0
+    now: float
+    slots: int
+    started: Sequence[float]
+    """When each running call started."""
+    waiting: int = 0
+    """The calls that wait for a slot, in the lane that has most of them."""
+    waiting_since: float = inf
+    shared_mean: float | None = None
+    """If executors run many calls at once: the mean duration of calls, `inf` while unknown."""
 
-    def observe(self, duration: float) -> None:
-        """Add a duration; a long one counts fully at once."""
-        self.seen += 1
-        if self.seen == 1 or duration > 10 * self.mean:
-            self.mean = duration
-        else:
-            self.mean += _WEIGHT * (duration - self.mean)
+
+class Holding(NamedTuple):
+    """The decision."""
+
+    slots: int = 0
+    spare: int = 0
+    singly: bool = True
+    stuck_for: float = 0.0
+    """If every slot has a long call: the age of the youngest."""
+    returns_waiting: bool = False
+    """Whether the waiting calls go back to their queues."""
+    taken: int = 0
+    """How many held calls it may take from the database, including those that run."""
+    review_at: float = inf
+    """When to decide again, even if no call starts or ends."""
 
     @property
-    def known(self) -> bool:
-        """Whether enough calls were measured."""
-        return self.seen >= _MEASURED
+    def calls(self) -> int:
+        """How many calls it holds, including those that run."""
+        return self.slots + self.spare
+
+    def of_lane(self, lane: str, running: Mapping[str, int]) -> int:
+        """Return the prefetch of a lane; `running` counts calls by the lane of their delivery."""
+        return max(0, self.calls - (sum(running.values()) - running.get(lane, 0)))
 
 
-def serial_prefetch(pace: MeanDuration, executors: int, *, stuck: bool = False) -> int:
-    """Return the prefetch; `stuck` means that every executor is in a long call.
+def decide(load: Load, recent: RecentEnds, before: Holding) -> Holding:
+    """Return how many calls to hold now."""
+    now, slots = load.now, load.slots
+    if not slots:
+        return Holding()
 
-    >>> serial_prefetch(MeanDuration(mean=2.0, seen=50), executors=4)
-    4
-    >>> serial_prefetch(MeanDuration(mean=0.2, seen=50), executors=4)
-    5
-    >>> serial_prefetch(MeanDuration(mean=0.001, seen=50), executors=1)
-    196
-    """
-    if executors <= 0:
-        return 0
-    if stuck or pace.mean >= LONG:
-        return executors
-    return min(
-        MAX_PREFETCH, executors + max(1, executors * _calls_within(pace, _seconds_to_hold(pace)))
+    recent.forget_old(now)
+    busy_seconds = recent.seconds + sum(min(RECENT, now - start) for start in load.started)
+    mean = max(OVERHEAD, busy_seconds / recent.count) if recent.count else inf
+
+    is_full = len(load.started) >= slots
+    youngest = now - max(load.started) if is_full else 0.0
+    is_stuck = youngest > (LONG if load.shared_mean is None else SHARED_LONG)
+
+    spare = 0 if is_stuck else _spare_calls(load, mean, recent.count)
+    if abs(spare - before.spare) <= before.spare // _TOLERATED:
+        spare = before.spare
+
+    # The gap between the two limits keeps a steady load from changing back and forth.
+    is_short = spare > (2 if before.singly else 1) * slots
+    is_surplus = is_full and load.waiting > 2 * spare and now - load.waiting_since >= PATIENCE
+    taken_ahead = slots * int(TAKEN_SECONDS / mean)
+    return Holding(
+        slots,
+        spare,
+        singly=not is_short and max(slots + spare, recent.count) <= MAX_SINGLY,
+        stuck_for=youngest if is_stuck else 0.0,
+        returns_waiting=is_surplus,
+        taken=slots + min(spare, taken_ahead),
+        review_at=_review_at(load, spare),
     )
 
 
-def concurrent_prefetch(pace: MeanDuration, concurrency: int) -> int:
-    """Return the prefetch for executors with many calls.
+def _spare_calls(load: Load, mean: float, ended: int) -> int:
+    """Return the spare calls if `ended` recent calls took `mean` seconds each."""
+    slots = load.slots
+    spare = max(int(slots * seconds_to_hold(mean) / mean), int(mean < LONG))
+    spare = min(spare, _GROWTH * ended if ended >= MEASURED else 1, max(0, MAX_PREFETCH - slots))
 
-    Their calls often end together. The next ones are held already, or they would wait for a commit
-    and the broker.
+    if load.shared_mean is not None and load.shared_mean < SHARED_LONG:
+        share = min(1.0, SHARED_LONG / 2 / max(load.shared_mean, OVERHEAD))
+        return max(spare, round(slots * share))
+    return spare
 
-    >>> means = 0.001, 0.5, 3.0, 600.0
-    >>> [concurrent_prefetch(MeanDuration(mean=mean, seen=50), 500) for mean in means]
-    [1024, 1000, 600, 500]
-    >>> concurrent_prefetch(MeanDuration(), 500)
-    501
+
+def _review_at(load: Load, spare: int) -> float:
+    if load.waiting and len(load.started) >= load.slots:
+        return load.now + PATIENCE
+    return load.now + _REVIEW if spare and load.shared_mean is None else inf
+
+
+def is_outdated(holding: Holding, recent: RecentEnds, counted: int) -> bool:
+    """Return whether to decide again after calls have started or ended.
+
+    `counted` is the number of recent calls at the last decision.
     """
-    share = min(1.0, SHARED_HELD / max(pace.mean, _OVERHEAD)) if pace.known else 0.0
-    return max(
-        concurrency + round(concurrency * share),
-        min(serial_prefetch(pace, concurrency), MAX_PREFETCH),
-    )
-
-
-def ahead(pace: MeanDuration) -> int:
-    """Return how many calls one executor may be given, including the running one.
-
-    >>> ahead(MeanDuration(mean=2.0, seen=50))
-    1
-    """
-    return min(MAX_AHEAD, 1 + _calls_within(pace, AHEAD_SECONDS))
-
-
-def is_packed(pace: MeanDuration) -> bool:
-    """Return whether calls are better given to one executor than distributed.
-
-    >>> [is_packed(MeanDuration(mean=mean, seen=50)) for mean in (0.00002, 0.001)]
-    [True, False]
-    """
-    return pace.mean < SHORT and pace.known
-
-
-def linger(pace: MeanDuration, executors: int, *, sends: bool = True) -> float:
-    """Return how long outcomes may wait for others while all executors are busy.
-
-    Unless one of them `sends` a message, no other call waits for their commit.
-
-    >>> linger(MeanDuration(mean=0.001, seen=50), executors=2)
-    0.008
-    >>> linger(MeanDuration(mean=2.0, seen=50), executors=2)
-    0.04
-    >>> linger(MeanDuration(mean=0.0005, seen=50), executors=2, sends=False)
-    0.064
-    >>> linger(MeanDuration(mean=0.000005, seen=50), executors=1, sends=False)
-    0.0128
-    """
-    batch, longest = (
-        (COMMIT_BATCH, MAX_LINGER) if sends else (LAST_BATCH, LAST_SHARE * _seconds_to_hold(pace))
-    )
-    return (
-        min(longest, batch * max(pace.mean / max(1, executors), _OVERHEAD)) if pace.known else 0.0
-    )
-
-
-def steady(present: int, desired: int) -> int:
-    """Return the prefetch to use: each change makes RabbitMQ start or cancel a consumer.
-
-    >>> steady(40, 38), steady(40, 44), steady(40, 30), steady(5, 4), steady(5, 0)
-    (40, 40, 30, 4, 0)
-    """
-    return present if abs(desired - present) <= present // _TOLERATED else desired
-
-
-def _seconds_to_hold(pace: MeanDuration) -> float:
-    """Return the seconds of work to hold per executor.
-
-    Calls under 20 ms get up to twice as much: a commit costs as much cpu time as one of them.
-
-    >>> [round(_seconds_to_hold(MeanDuration(mean=mean)), 3) for mean in (0.0, 0.005, 0.02, 0.2)]
-    [0.2, 0.175, 0.1, 0.1]
-    """
-    return max(HELD_SECONDS, 2 * HELD_SECONDS - 5 * pace.mean)
-
-
-def _calls_within(pace: MeanDuration, seconds: float) -> int:
-    return int(seconds / max(pace.mean, _OVERHEAD)) if pace.known else 0
+    return holding.singly or bool(holding.stuck_for) or recent.count > 1.5 * counted

@@ -81,8 +81,7 @@ class TriagedBatch(Struct):
             self.reused_keys.append(held)
         elif has_uncompared_values(held.message, delivery.message):
             log.warning("%s", uncompared_values([held.message.id]))
-        if held.merge(delivery):
-            self.duplicates.append(delivery.tag)
+        self.duplicates += held.merge(delivery)
 
 
 class Triage:

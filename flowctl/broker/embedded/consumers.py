@@ -38,6 +38,8 @@ class EmbeddedSubscription:
         self.number = number
         self.on_delivery = on_delivery
         self.on_state: OnState | None = None
+        self.on_blocking: Callable[[Sequence[Tag]], None] | None = None
+        """Never called: each message returns on its own."""
         self.prefetch = 0
         self.queues: dict[QueueName, QueueSpec | None] = {}
         """The spec of each queue by name; None if the queue was never found."""
@@ -69,8 +71,8 @@ class EmbeddedSubscription:
         """Stop consuming from these queues."""
         self._consumers.writer.submit(partial(self._consumers.drop, self, set(queues)))
 
-    def window(self, prefetch: int, *, is_busy: bool = False) -> None:
-        """Set the prefetch; a pause costs nothing here, whatever its reason."""
+    def window(self, prefetch: int, *, is_busy: bool = False, singly: bool = False) -> None:
+        """Set the prefetch; pauses and returns cost nothing here."""
         self._consumers.resize(self, prefetch)
 
     def ack(self, tags: Sequence[Tag]) -> None:
@@ -81,10 +83,11 @@ class EmbeddedSubscription:
         """Return deliveries to their queues."""
         self._consumers.end(self, tags, is_acknowledged=False)
 
-    def flush(self) -> None:
+    def flush(self) -> set[QueueName]:
         """Wait until earlier acks and returns are written, and reserved messages are delivered."""
         self._consumers.writer.call(_no_op)
         self._consumers.wait_for_delivery()
+        return set()
 
     def close(self) -> None:
         """Stop consuming and return unacknowledged deliveries."""

@@ -172,11 +172,11 @@ class RabbitBroker:
         )
         self._consume_link.wait(time_left(ANSWER))
         self._loop.call(lambda: subscription.begin(names))
-        if not subscription.subscribed.wait(time_left(ANSWER)):
-            subscription.fault = subscription.fault or self._consume_link.error()
-        if subscription.fault is not None:
+        if not subscription.lookups.subscribed.wait(time_left(ANSWER)):
+            subscription.lookups.fault = subscription.lookups.fault or self._consume_link.error()
+        if subscription.lookups.fault is not None:
             subscription.close()
-            raise subscription.fault
+            raise subscription.lookups.fault
         self._known_queues.update(names)
         self._subscriptions = [earlier for earlier in self._subscriptions if not earlier.closed]
         self._subscriptions.append(subscription)
@@ -274,7 +274,7 @@ class RabbitBroker:
         if self._subscriptions:
             # Deliveries in transit arrive before the answer, and a broken connection gives none.
             run(self._loop, self._consume_link, _server(), LOOKUP)
-        intakes = [subscription.deliveries for subscription in self._subscriptions]
+        intakes = [subscription.received for subscription in self._subscriptions]
         return self._loop.call_and_wait(lambda: take_received(intakes), ANSWER)
 
     def locate(self, message_id: str, queues: Iterable[QueueName]) -> QueuePosition | None:

@@ -1,62 +1,60 @@
-"""Subscriptions: one channel each, deliveries in batches, merged acks.
+"""Subscriptions: passes deliveries on within the prefetch, and settles them.
 
-The prefetch is shared among the queues (`prefetch.py`). Deliveries beyond the prefetch are buffered
-here until there is room: at most one per idle queue, and those in transit when the prefetch was
-reduced. They count as unacknowledged, and are returned as soon as deliveries are paused. A pause
-cancels all consumers, unless the receiver sets `is_busy`.
+`turns.py` decides what is requested, and `consumer_channel.py` explains why a delivery is returned
+only by closing its channel. A delivery that arrives without a free place is buffered, and returned
+if none becomes free soon.
 
-A quorum queue delivers returned messages in the order of their return, so they are returned oldest
-first. It still shuffles them if there are more than about 32 at once.
-
-Each new channel increases `_generation`. The broker redelivers the messages of earlier channels, so
-tags of an earlier generation are ignored.
+A lost connection, or a lost channel with deliveries, increases `_generation`. The broker redelivers
+all messages then, so tags of an earlier generation are ignored.
 """
 
 from __future__ import annotations
 
 import logging
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import Future
+from functools import partial
+from itertools import count
 from threading import Event, Lock
 from typing import Any
 
-from pika import spec
-from pika.exceptions import AMQPError
-
-from flowctl.base.clock import time_left
+from flowctl.base.clock import SystemClock, time_left
 from flowctl.broker.base import Broken, Delivery
-from flowctl.broker.rabbit.amqp.codec import Delivered, encode_acks
+from flowctl.broker.rabbit.amqp.codec import Delivered
 from flowctl.broker.rabbit.arguments import refused_name
-from flowctl.broker.rabbit.channel_script import ScriptRunner, try_consuming
-from flowctl.broker.rabbit.connection import RabbitConnection, channel_loss, refusal_of
-from flowctl.broker.rabbit.loop import Loop
-from flowctl.broker.rabbit.prefetch import QueueConsumers, SubscriptionConsumers, cancel, shares
+from flowctl.broker.rabbit.connection import RabbitConnection, channel_loss, is_missing, refusal_of
+from flowctl.broker.rabbit.consumer_channel import ConsumerChannel, Fetched, QueueConsumer
+from flowctl.broker.rabbit.loop import Loop, wait_for
+from flowctl.broker.rabbit.queue_lookups import QueueLookups
 from flowctl.broker.rabbit.read import parse_delivery
-from flowctl.broker.rabbit.received import TrackedDeliveries
-from flowctl.broker.rabbit.topology import Topology, ensure
-from flowctl.broker.rabbit.window import UnackedDeliveries
-from flowctl.errors import FlowError, NotFound
+from flowctl.broker.rabbit.received import Received
+from flowctl.broker.rabbit.topology import Topology
+from flowctl.broker.rabbit.turns import FILLED_WITHIN, GET, Room, Turns
 from flowctl.model.addresses import QueueName
 from flowctl.model.ids import new_id
 
-CALM = 1.0
-"""Seconds between checks which queues are active."""
-MISSING_PAUSE = 2.0
-"""Seconds between checks for a missing queue."""
+KEPT_SINGLY = 0.015
+"""Seconds for which a delivery that was fetched singly waits for a place."""
+KEPT = 0.25
+"""The same for others, whose return disturbs all deliveries of their consumer."""
+BLOCKING_AFTER = 0.1
+"""Seconds after which the receiver is told which deliveries keep a retired channel open."""
 FLUSH_WITHIN = 3.0
+LONGEST_NAME = 230
+"""Maximum bytes of a subscription's name in its consumer tags: AMQP allows 255 with the number."""
+_OVERSIZE = 4
+"""An idle consumer with more than this multiple of the prefetch is replaced."""
+_MAX_UNUSED = 8
+"""Open channels that are kept for the next requests."""
 _REOPEN = 0.5
-_OVERTAKE_AFTER = 0.25
-"""Seconds for which unwanted deliveries wait until the receiver has returned the earlier ones."""
 _Tags = Sequence[tuple[int, int]]
 
 _log = logging.getLogger(__name__)
-CLOSE_WITHIN = 3.0
-"""Seconds after which the channel is closed although cancels were not confirmed."""
-REFUSED_PAUSE = 15.0
-"""Seconds between attempts to consume a queue that this user may not read."""
 
 
 class RabbitSubscription:
-    """A consumer of some queues; its private methods, except `_later`, run in the loop's thread."""
+    """A consumer of some queues. Methods that `Subscription` lacks run in the loop's thread."""
 
     def __init__(
         self,
@@ -69,38 +67,41 @@ class RabbitSubscription:
         on_state: Callable[[bool, str], None] | None,
         name: str,
     ) -> None:
+        self.closed = False
+        self.lookups = QueueLookups(loop, topology, self._on_found, self._notify)
+        self.received = Received(self._unacked)
+        self.on_blocking: Callable[[_Tags], None] | None = None
         self._loop = loop
         self._link = link
-        self._topology = topology
+        self._now = SystemClock().monotonic
         self._on_delivery = on_delivery
         self._on_state = on_state
-        self._consumers = SubscriptionConsumers(name or new_id()[-8:])
-        self.deliveries = TrackedDeliveries(prefetch)
-        self._refused = RefusedQueues(loop, link, self._permit)
-        self._channel: Any = None
+        self._name = (name or new_id()[-8:]).encode()[:LONGEST_NAME].decode(errors="ignore")
+        self._prefetch = prefetch
+        self._singly = False
+        self._connection: Any = None
         self._generation = 0
-        self.closed = False
-        self._flushing = False
-        self._lost = False
-        self._is_below_share = False
-        """Whether a queue has less than its share, as while ended consumers still use some."""
-        self._is_busy = False
-        """Whether a closed window opens again when the receiver has room."""
-        self._awaiting = 0
-        """The number of drops and pauses that still wait in `_await_returns`."""
-        self._pending_acks: list[tuple[bool, _Tags]] = []
-        self._pending_acks_lock = Lock()
-        self.subscribed = Event()
-        """Set once every queue of the beginning is consumed or was found missing."""
-        self.fault: FlowError | None = None
+        self._serials = count(1)
+        self._is_lost = False
+        self._turns = Turns()
+        self._channels: dict[ConsumerChannel, None] = {}
+        """Those that are not retired; the one that was used last is last."""
+        self._retired: set[ConsumerChannel] = set()
+        self._unused: deque[ConsumerChannel] = deque()
+        self._buffered: dict[QueueName, deque[Fetched]] = {}
+        """In the order in which the queues get the next places."""
+        self._passed: dict[tuple[int, int], Fetched] = {}
+        self._is_proceeding = False
+        self._timer: Any = None
+        self._after_closes: list[Callable[[], object]] = []
+        self._settled: list[tuple[bool, _Tags]] = []
+        self._settled_lock = Lock()
 
     def begin(self, queues: Iterable[QueueName]) -> None:
-        """Start consuming; call it in the loop's thread."""
-        for queue in queues:
-            self._consumers.by_queue[queue] = QueueConsumers(queue)
+        """Start consuming."""
+        self.lookups.queues.update(queues)
         self._link.on_up.append(self._on_up)
         self._link.on_down.append(self._on_down)
-        self._loop.later(CALM, self._tick)
         if self._link.connection is not None:
             self._on_up(self._link.connection)
         else:
@@ -108,104 +109,89 @@ class RabbitSubscription:
 
     def add(self, queues: Iterable[QueueName]) -> None:
         """Consume from these queues as well; missing ones are looked up periodically."""
-        names = list(queues)
-        self._loop.call(lambda: self._add(names))
+        self._loop.call(partial(self._add, list(queues)))
 
     def drop(self, queues: Iterable[QueueName]) -> None:
         """Stop consuming from these queues; deliveries already made stay valid."""
-        names = set(queues)
-        self._loop.call(lambda: self._drop(names))
+        self._loop.call(partial(self._drop, set(queues)))
 
-    def window(self, prefetch: int, *, is_busy: bool = False) -> None:
+    def window(self, prefetch: int, *, is_busy: bool = False, singly: bool = False) -> None:
         """Set the prefetch: at most `prefetch` unacknowledged deliveries; 0 pauses deliveries."""
-        self._loop.call(lambda: self._resize(prefetch, is_busy=is_busy))
+        self._loop.call(partial(self._resize, prefetch, is_busy=is_busy, singly=singly))
 
     def ack(self, tags: _Tags) -> None:
         """Acknowledge deliveries; tags of a lost connection are ignored."""
-        self._later(True, tags)
+        self._settle_soon(True, tags)
 
     def nack(self, tags: _Tags) -> None:
         """Return deliveries to their queues."""
-        self._later(False, tags)
+        self._settle_soon(False, tags)
 
-    def flush(self) -> None:
-        """Wait until earlier acknowledgements and returns are sent."""
-        self._loop.call_and_wait(self._flush_acks, FLUSH_WITHIN)
+    def flush(self) -> set[QueueName]:
+        """Wait until earlier acknowledgements and returns are with the broker."""
+        answer: Future[set[QueueName]] = Future()
+
+        def begin() -> None:
+            self._settle()
+            self._pass_on()
+            withheld = self._buffered.keys() | self._returning_queues()
+            self._when_closed(partial(answer.set_result, withheld))
+
+        self._loop.io.add_callback(begin)
+        return wait_for(answer, FLUSH_WITHIN)
 
     def close(self) -> None:
         """Stop consuming and return all unacknowledged deliveries."""
         done = Event()
-        self._loop.call(lambda: self._close(done.set))
+        self._loop.call(partial(self._close, done.set))
         if not self._loop.inside:
             done.wait(time_left(5.0))
 
     def count_unacked(self) -> dict[QueueName, int]:
-        """Return the number of unsettled deliveries by queue; call it in the loop's thread."""
-        return dict(self.deliveries.per_queue)
+        """Return the number of unsettled deliveries by queue."""
+        return Counter(delivery.queue for delivery in self._unacked())
 
-    # ---------------------------------------------------------------- connection and channel
+    def _unacked(self) -> list[Delivery | Broken]:
+        channels = (*self._channels, *self._retired)
+        return [fetched.delivery for channel in channels for fetched in channel.unacked.values()]
+
+    # The connection and the queues
 
     def _on_up(self, connection: Any) -> None:
-        if not self.closed:
-            connection.channel(on_open_callback=self._on_channel)
-
-    def _on_channel(self, channel: Any) -> None:
-        if self.closed:
-            channel.close()
+        if self.closed or self._connection is not None:
             return
+        if connection is not self._link.connection or not connection.is_open:
+            return
+
+        self._connection = connection
         self._generation += 1
-        self._channel = channel
-        channel.connection.read(channel, self._on_message)
-        channel.add_on_close_callback(self._on_channel_closed)
-        channel.add_on_cancel_callback(self._on_cancel)
-        channel.add_callback(self._on_over, [spec.Basic.CancelOk], one_shot=False)
-        if self._lost and not self._refused:
-            self._lost = False
+        if self._is_lost and not self.lookups.refused:
             self._notify(True, "reconnected")
-        for consumers in list(self._consumers.by_queue.values()):
-            self._seek(consumers)
-        self._check_subscribed()
+        self._is_lost = False
+        self.lookups.restart(connection)
 
     def _on_down(self, why: str) -> None:
-        if self._channel is not None:
-            self._forget(why)
+        self._lose(why)
+        for channel in list(self._retired):  # pika may have failed before it reported their end
+            self.on_closed(channel, ConnectionError(why))
 
-    def _on_channel_closed(self, channel: Any, error: Exception) -> None:
-        if channel is not self._channel:
+    def _lose(self, why: str) -> None:
+        """Make all deliveries void, and close the channels that are left."""
+        if (connection := self._connection) is None:
             return
-        if refusal := refusal_of(error):
-            self._refused.add(QueueName(refused_name(refusal)))
-        self._forget(refusal or f"no channel to the broker: {channel_loss(error)}")
-        self._loop.later(_REOPEN, lambda: self._reopen(channel.connection))
 
-    def _reopen(self, connection: Any) -> None:
-        # Not on a new connection: it may be opening its own channel, and two would stall this one.
-        if self._channel is None and connection is self._link.connection and connection.is_open:
-            self._on_up(connection)
+        self._connection = None
+        self.lookups.restart(None)
+        self._turns = Turns()
+        self._passed.clear()
+        for channel in (*self._channels, *self._retired):
+            channel.passed.clear()
+            self._retire(channel)
 
-    def _forget(self, why: str) -> None:
-        """Mark all deliveries as void: the broker redelivers them."""
-        self._channel = None
-        self.deliveries.clear()
-        self._consumers.clear()
         if not self.closed:
-            self._lost = True
+            self._is_lost = True
             self._notify(False, why)
-
-    def _on_cancel(self, frame: Any) -> None:
-        """Handle a cancel by the broker: the queue was deleted, or moved to another node."""
-        consumers = self._consumers.end_consumer(frame.method.consumer_tag)
-        self._give_back()
-        if consumers is not None:
-            self._seek(
-                consumers, f'the broker ended the consumer of "{consumers.queue}"', cancelled=True
-            )
-
-    def _on_over(self, frame: Any) -> None:
-        self._consumers.over(frame.method.consumer_tag)
-        self._give_back()
-        if self._is_below_share and not self.closed:
-            self._share_out()
+            self._loop.later(_REOPEN, partial(self._on_up, connection))
 
     def _notify(self, connected: bool, why: str) -> None:
         if self._on_state is not None:
@@ -214,339 +200,344 @@ class RabbitSubscription:
             except Exception:  # noqa: BLE001 - it must not end the thread
                 _log.exception("the callback for connection changes failed")
 
-    # ---------------------------------------------------------------- queues
-
-    def _seek(self, consumers: QueueConsumers, why: str = "", *, cancelled: bool = False) -> None:
-        """Make sure that the queue exists, then consume from it."""
-        if consumers.is_looked_up or self._channel is None:
-            return
-        consumers.is_looked_up = True
-        if consumers.queue in self._refused:
-            return
-        generation = self._generation
-
-        def on_found(exists: bool | None, error: Exception | None) -> None:
-            if generation == self._generation and self._channel is not None:
-                consumers.is_looked_up = False
-                self._on_found(consumers, bool(exists), error, why)
-
-        spec = self._topology.specs.get(consumers.queue)
-        ScriptRunner(
-            self._link.connection, ensure(consumers.queue, spec, cancelled=cancelled), on_found
-        )
-
-    def _on_found(
-        self, consumers: QueueConsumers, exists: bool, error: Exception | None, why: str
-    ) -> None:
-        if self._consumers.by_queue.get(consumers.queue) is not consumers:
-            return
-        if exists:
-            if why or consumers.is_reported:
-                self._notify(True, f"{why or consumers.queue}; consuming again")
-            consumers.is_reported = False
-            self._share_out()
-        else:
-            self._on_missing(consumers, error, why)
-        self._check_subscribed()
-
-    def _on_missing(self, consumers: QueueConsumers, error: Exception | None, why: str) -> None:
-        if not self.subscribed.is_set():
-            fault = error if isinstance(error, FlowError) else None
-            self.fault = self.fault or fault or NotFound("queue", consumers.queue)
-            del self._consumers.by_queue[consumers.queue]
-            return
-        if not consumers.is_reported:
-            consumers.is_reported = True
-            self._notify(True, f"{why or 'waiting'}: {error or NotFound('queue', consumers.queue)}")
-        self._loop.later(MISSING_PAUSE, lambda: self._seek(consumers))
-
-    def _check_subscribed(self) -> None:
-        all_consumers = self._consumers.by_queue.values()
-        if not any(
-            consumers.is_looked_up and consumers.queue not in self._refused
-            for consumers in all_consumers
-        ):
-            self.subscribed.set()
-
-    def _permit(self, queue: QueueName) -> None:
-        """Consume from a queue that was refused before."""
-        if (consumers := self._consumers.by_queue.get(queue)) is not None:
-            consumers.is_looked_up = False
-            self._seek(consumers, why=f'permission to read "{queue}" was granted')
-
-    def _share_out(self, *, eager: bool = True) -> None:
-        """Assign each queue its share of the prefetch; unless `eager`, only on large changes."""
-        if self._channel is None or not self._channel.is_open:
-            return
-        self._is_below_share = False
-        if self._is_busy and not self.deliveries.window:
-            self._consumers.while_busy(
-                self._channel, self.deliveries, self.deliveries.buffered_queues()
-            )
-            return
-        ready = [
-            consumers
-            for consumers in self._consumers.by_queue.values()
-            if not consumers.is_looked_up
-        ]
-        active = [consumers.queue for consumers in ready if consumers.active]
-        allotted = shares(self.deliveries.window, [consumers.queue for consumers in ready], active)
-        for consumers in ready:
-            share = allotted[consumers.queue]
-            least = 1 if eager else max(1, share // 4)
-            self._consumers.grant(self._channel, consumers, share, self.deliveries, least=least)
-            self._is_below_share |= consumers.granted < share
-
-    def _tick(self) -> None:
-        if self.closed:
-            return
-        self._loop.later(CALM, self._tick)
-        all_consumers = self._consumers.by_queue.values()
-        if not (
-            self._is_below_share
-            or self.deliveries.unacked
-            or any(consumers.active for consumers in all_consumers)
-        ):
-            return  # agents watch thousands of empty queues
-        for consumers in all_consumers:
-            consumers.active = self.deliveries.per_queue[consumers.queue] > 0
-        self._share_out()
-
     def _add(self, queues: Iterable[QueueName]) -> None:
         for queue in queues:
-            if queue not in self._consumers.by_queue and not self.closed:
-                consumers = self._consumers.by_queue[queue] = QueueConsumers(queue)
-                self._seek(consumers)
+            if queue not in self.lookups.queues:
+                self.lookups.queues.add(queue)
+                self.lookups.look_up(queue)
+
+    def _on_found(self, queue: QueueName) -> None:
+        self._turns.add(queue)
+        self._proceed_soon()
 
     def _drop(self, queues: set[QueueName]) -> None:
+        self.lookups.queues -= queues
         for queue in queues:
-            consumers = self._consumers.by_queue.pop(queue, None)
-            if consumers is not None and self._channel is not None:
-                self._consumers.stop(self._channel, consumers)
-        self.deliveries.park(queues)
-        if queues:
-            self._await_returns()
-        self._give_back()
-        self._share_out()
+            self.lookups.permit(queue, f'"{queue}" is not consumed any more')
+        self._stop_consuming(queues)
 
-    def _resize(self, prefetch: int, *, is_busy: bool) -> None:
-        self._is_busy = is_busy
-        self.deliveries.window = prefetch
-        if not prefetch:
-            self._await_returns()
-        self._share_out()
-        self._give_back()
-        self._schedule_delivery()
-
-    # ---------------------------------------------------------------- deliveries
-
-    def _on_message(self, delivered: Delivered) -> None:
-        queue = self._consumers.queue_of(delivered.consumer)
-        delivery = parse_delivery(self._generation, queue, delivered)
-        self.deliveries.add(delivered.number, queue, delivered.consumer, delivery)
-        consumers = self._consumers.by_queue.get(queue)
-        if consumers is None:
-            self.deliveries.park({queue})
-            self._give_back()
+    def _stop_consuming(self, queues: set[QueueName]) -> None:
+        if not queues:
             return
-        if self.closed:
-            return
-        if self.deliveries.window == 0:
-            if consumers.parts:
-                self._share_out()
-            return
-        if not consumers.active:
-            consumers.active = True
-            if len(self._consumers.by_queue) > 1:
-                self._loop.call(self._share_out)
-        self._schedule_delivery()
 
-    def _schedule_delivery(self) -> None:
-        """Pass on deliveries in the thread of the loop: one batch for each read of the socket."""
-        if self.deliveries.has_buffered and not self._flushing:
-            self._flushing = True
-            self._loop.call(self._deliver)
+        for channel in [channel for channel in self._channels if channel.queues() & queues]:
+            self._retire(channel)
+        for queue in queues:
+            self._turns.remove(queue)
+        self._proceed_soon()
 
-    def _deliver(self) -> None:
-        self._flushing = False
-        batch = self.deliveries.due()
-        if batch and not self.closed:
+    def _resize(self, prefetch: int, *, is_busy: bool, singly: bool) -> None:
+        has_shrunk = prefetch < self._prefetch or singly > self._singly
+        self._prefetch = prefetch
+        self._singly = singly
+        if not (prefetch or is_busy):
+            for channel in list(self._channels):
+                self._retire(channel)
+        elif has_shrunk:
+            self._replace_oversized(list(self._channels))
+        self._proceed()
+
+    def _replace_oversized(self, channels: Iterable[ConsumerChannel]) -> None:
+        """Close idle consumers that would take more of the next burst than can start soon."""
+        largest = 1 if self._singly else max(1, _OVERSIZE * self._prefetch)
+        for channel in channels:
+            consumers = channel.consumers.values()
+            if not channel.unacked and any(consumer.prefetch > largest for consumer in consumers):
+                self._retire(channel)
+
+    def _close(self, done: Callable[[], None]) -> None:
+        if not self.closed:
+            self._settle()
+            self.closed = True
+            self._link.on_up.remove(self._on_up)
+            self._link.on_down.remove(self._on_down)
+            self._lose("closed")
+        self._when_closed(done)
+
+    # Channels
+
+    def _open_channel(self) -> ConsumerChannel:
+        """Return a channel for a request: a separate one, while the server allows enough."""
+        # The last one may still be busy with the cancel of its former consumer.
+        if len(self._unused) > 1:
+            channel = self._unused.popleft()
+        elif self._connection.is_short_of_channels and self._channels:
+            channel = self._unused.popleft() if self._unused else next(iter(self._channels))
+        else:
+            channel = ConsumerChannel(self._connection, self)
+
+        self._channels.pop(channel, None)
+        self._channels[channel] = None
+        return channel
+
+    def _keep_if_unused(self, channel: ConsumerChannel) -> None:
+        if channel.is_unused and len(self._unused) < _MAX_UNUSED:
+            self._unused.append(channel)
+        elif channel.is_unused:
+            self._retire(channel)
+
+    def _retire(self, channel: ConsumerChannel) -> None:
+        """Pass on nothing more of a channel, and close it once its receiver is done with it."""
+        if channel in self._channels:
+            self._leave(channel)
+            self._retired.add(channel)
+            if channel.passed:
+                self._loop.later(BLOCKING_AFTER, partial(self._report_blocking, channel))
+
+        if not (channel.passed or channel.is_closing):
+            channel.close(self._now())
+
+    def _leave(self, channel: ConsumerChannel) -> None:
+        channel.is_retired = True
+        del self._channels[channel]
+        if channel in self._unused:
+            self._unused.remove(channel)
+
+        for consumer in channel.consumers.values():
+            self._turns.note_ended(consumer)
+        for queue in channel.asked:
+            self._turns.note_answer(queue, has_more=True)
+        for queue in channel.queues() & self._buffered.keys():
+            self._buffered[queue] = deque(
+                fetched for fetched in self._buffered[queue] if fetched.channel is not channel
+            )
+            if not self._buffered[queue]:
+                del self._buffered[queue]
+
+    def _report_blocking(self, channel: ConsumerChannel) -> None:
+        if not channel.passed:
+            return
+
+        self._loop.later(KEPT, partial(self._report_blocking, channel))
+        is_wanted = self._prefetch and channel.queues() & self.lookups.queues
+        holds_others = len(channel.unacked) > len(channel.passed)
+        if self.on_blocking and (holds_others or (is_wanted and channel.may_return)):
+            self.on_blocking([fetched.delivery.tag for fetched in channel.passed])
+
+    def _returning_queues(self) -> set[QueueName]:
+        returning = (channel for channel in self._retired if channel.may_return)
+        return {queue for channel in returning for queue in channel.queues()}
+
+    def _when_closed(self, act: Callable[[], object]) -> None:
+        """Call `act` when the channels that are closing now have closed."""
+        closing = {channel for channel in self._retired if channel.is_closing}
+
+        def check() -> None:
+            if closing & self._retired:
+                self._after_closes.append(check)
+            else:
+                act()
+
+        check()
+
+    # Events of channels
+
+    def on_message(self, channel: ConsumerChannel, delivered: Delivered) -> None:
+        """Buffer a delivery, unless its channel is retired."""
+        if consumer := channel.consumers.get(delivered.consumer):
+            queue = consumer.queue
+            consumer.credit -= 1
+        elif not delivered.consumer:
+            queue = channel.asked.popleft()
+        else:  # after a partition, a consumer may have had credit without this process knowing
+            queue = QueueName(delivered.routing_key)
+
+        tag = self._generation, next(self._serials)
+        delivery = parse_delivery(tag, queue, delivered)
+        fetched = Fetched(channel, delivered.number, consumer, delivery, self._now())
+        channel.unacked[delivered.number] = fetched
+        if channel.is_retired or (delivered.consumer and not consumer):
+            self._retire(channel)
+            channel.continue_closing()
+            return
+
+        if consumer is None:
+            self._turns.note_answer(queue, has_more=delivered.remaining > 0)
+        elif consumer.credit <= 0:
+            self._turns.note_exhausted(queue)
+
+        if queue not in self._buffered:
+            self._buffered[queue] = deque()
+        self._buffered[queue].append(fetched)
+        self._proceed_soon()
+
+    def on_empty(self, channel: ConsumerChannel) -> None:
+        """Give the place to the next queue."""
+        queue = channel.asked.popleft()
+        if channel.is_retired:
+            channel.continue_closing()
+            return
+
+        self._turns.note_answer(queue, has_more=False)
+        self._keep_if_unused(channel)
+        self._proceed_soon()
+
+    def on_started(self, consumer: QueueConsumer) -> None:
+        """Report that a refused queue can be read now."""
+        self.lookups.permit(consumer.queue, f'permission to read "{consumer.queue}" was granted')
+
+    def on_cancelled(self, consumer: QueueConsumer) -> None:
+        """Look the queue up again: it was deleted, or has moved to another node."""
+        queue = consumer.queue
+        consumer.credit = 0
+        self._stop_consuming({queue})
+        self.lookups.look_up(queue, f'the broker ended the consumer of "{queue}"', cancelled=True)
+
+    def on_closed(self, channel: ConsumerChannel, error: Exception) -> None:
+        """Forget a channel; its deliveries are in their queues again."""
+        is_expected = channel.is_closing
+        has_lost_deliveries = bool(channel.passed)
+        channel.is_closing = True
+        if channel in self._channels:
+            self._leave(channel)
+        self._retired.discard(channel)
+        self.received.note_returned(fetched.delivery for fetched in channel.unacked.values())
+
+        refusal = refusal_of(error)
+        if refusal and not is_expected:
+            self._on_refused(QueueName(refused_name(refusal)), refusal)
+        elif is_missing(error) and not is_expected:
+            self._stop_consuming(channel.queues())
+            for queue in channel.queues():
+                self.lookups.look_up(queue, f'the broker did not find "{queue}"')
+
+        if has_lost_deliveries or not (is_expected or refusal or is_missing(error)):
+            channel.passed.clear()
+            self._lose(refusal or f"no channel to the broker: {channel_loss(error)}")
+
+        checks, self._after_closes = self._after_closes, []
+        for check in checks:
+            check()
+        self._proceed_soon()
+
+    def _on_refused(self, queue: QueueName, refusal: str) -> None:
+        self._stop_consuming({queue})
+        self.lookups.refuse(queue, refusal)
+
+    # Deliveries
+
+    def _settle_soon(self, is_done: bool, tags: _Tags) -> None:
+        with self._settled_lock:
+            self._settled.append((is_done, tags))
+            is_first = len(self._settled) == 1
+        if is_first:
+            self._loop.call(self._settle)
+
+    def _settle(self) -> None:
+        with self._settled_lock:
+            settled = self._settled
+            self._settled = []
+
+        channels: dict[ConsumerChannel, bool] = {}
+        for is_done, tags in settled:
+            for tag in tags:
+                if fetched := self._passed.pop(tag, None):
+                    channel = fetched.channel
+                    channel.passed.remove(fetched)
+                    channels[channel] = is_done and channels.get(channel, True)
+                    if is_done:
+                        channel.done.append(fetched)
+
+        for channel, are_all_done in channels.items():
+            if channel.is_retired or not are_all_done:
+                self._retire(channel)
+            else:
+                self._acknowledge(channel)
+        self._proceed()
+
+    def _acknowledge(self, channel: ConsumerChannel) -> None:
+        for consumer in channel.finished_consumers():
+            if not self._turns.keeps(consumer, self._room()):
+                channel.cancel(consumer)
+                self._turns.end_turn(consumer)
+
+        channel.send_acks(self._now())
+        self._replace_oversized([channel])
+        self._keep_if_unused(channel)
+
+    def _room(self) -> Room:
+        buffered = sum(map(len, self._buffered.values()))
+        return Room(self._prefetch, self._singly, len(self._passed), buffered)
+
+    def _proceed_soon(self) -> None:
+        """Proceed after the present read of the socket, so that its deliveries form one batch."""
+        if not self._is_proceeding:
+            self._is_proceeding = True
+            self._loop.io.add_callback(self._pass_on)
+
+    def _proceed(self) -> None:
+        """Request messages for the free places; the loop's own thread passes deliveries on."""
+        self._request()
+        if self._buffered:
+            self._proceed_soon()
+
+    def _request(self) -> None:
+        if self._connection is None or not self._connection.is_open:
+            return
+
+        # A queue is not asked while messages return to it: later ones would overtake them.
+        closed = self._returning_queues()
+        if not self._singly:
+            closed |= self._buffered.keys()
+
+        now = self._now()
+        room = self._room()
+        for queue, prefetch in self._turns.requests(room, closed, now):
+            channel = self._open_channel()
+            if prefetch == GET:
+                channel.get(queue)
+            else:
+                tag = f"{self._name}:{next(self._serials)}"
+                self._turns.consumers[queue].append(channel.consume(queue, tag, prefetch, now))
+
+        if self._turns.expects_unused_credit(room):
+            self._review_in(FILLED_WITHIN)
+
+    def _pass_on(self) -> None:
+        """Pass on buffered deliveries, their queues in turns; return those that wait too long."""
+        self._is_proceeding = False
+        self._request()
+
+        batch: list[Delivery | Broken] = []
+        while self._buffered and (free := self._prefetch - len(self._passed)) > 0:
+            share = max(1, free // len(self._buffered))
+            waiting = self._buffered.pop(queue := next(iter(self._buffered)))
+            for _ in range(min(share, len(waiting))):
+                fetched = waiting.popleft()
+                fetched.channel.passed.add(fetched)
+                self._passed[fetched.delivery.tag] = fetched
+                batch.append(fetched.delivery)
+            if waiting:
+                self._buffered[queue] = waiting
+
+        if batch:
             try:
                 self._on_delivery(batch)
             except Exception:  # noqa: BLE001 - the flow of all others must go on
                 _log.exception("the callback failed; its messages will be redelivered")
+            self._request()
+        self._return_late()
 
-    def _later(self, done: bool, tags: _Tags) -> None:
-        """Queue acknowledgements (`done`) or returns for the loop's thread."""
-        with self._pending_acks_lock:
-            self._pending_acks.append((done, tags))
-            first = len(self._pending_acks) == 1
-        if first:
-            self._loop.call(self._flush_acks)
+    def _return_late(self) -> None:
+        kept = KEPT_SINGLY if self._singly else KEPT
+        late = self._now() - kept
+        for queue, waiting in list(self._buffered.items()):
+            if waiting[0].arrived_at <= late:
+                # Its idle consumers would get the message again.
+                consumers = self._turns.consumers.get(queue, ())
+                idle = [consumer.channel for consumer in consumers if not consumer.channel.passed]
+                for channel in (waiting[0].channel, *idle):
+                    self._retire(channel)
+                self._turns.note_exhausted(queue)
 
-    def _flush_acks(self) -> None:
-        with self._pending_acks_lock:
-            todo = self._pending_acks
-            self._pending_acks = []
-        acknowledged = [tag for is_acknowledged, tags in todo if is_acknowledged for tag in tags]
-        returned = [tag for is_acknowledged, tags in todo if not is_acknowledged for tag in tags]
-        self._acknowledge(acknowledged, requeue=False)
-        if returned and not self.deliveries.window:
-            self._stop_queues_of(returned)
-        self._acknowledge(returned, requeue=True)
-        if self._awaiting:
-            self._give_back()
-        if self._is_below_share:
-            self._share_out(eager=False)
-        self._schedule_delivery()
+        if self._buffered:
+            oldest = min(waiting[0].arrived_at for waiting in self._buffered.values())
+            self._review_in(min(FILLED_WITHIN, oldest - late))
 
-    def _stop_queues_of(self, tags: _Tags) -> None:
-        """Cancel the consumers that would receive these deliveries again after their return."""
-        if self._channel is not None and self._channel.is_open:
-            unacked = self.deliveries.unacked
-            numbers = {number for generation, number in tags if generation == self._generation}
-            queues = {unacked[number][0] for number in numbers & unacked.keys()}
-            self._consumers.while_busy(self._channel, self.deliveries, queues)
+    def _review_in(self, seconds: float) -> None:
+        def review() -> None:
+            self._timer = None
+            self._pass_on()
 
-    def _acknowledge(self, tags: _Tags, *, requeue: bool) -> None:
-        numbers = [number for generation, number in tags if generation == self._generation]
-        if not numbers or self._channel is None or not self._channel.is_open:
-            return
-        if requeue:
-            self.deliveries.note_returned(numbers)
-        known = sorted(self.deliveries.unacked.keys() & numbers) if requeue else []
-        upto, alone = self.deliveries.forget(numbers)
-        if requeue:  # RabbitMQ would group a range by its consumers
-            upto = 0
-            alone = known
-        number = self._channel.channel_number
-        if frames := encode_acks(number, upto, alone, requeue=requeue):
-            self._channel.connection.emit(frames)
-
-    def _await_returns(self) -> None:
-        """Give the receiver time to return deliveries first; it keeps those of running calls."""
-
-        def end() -> None:
-            self._awaiting -= 1
-            self._give_back()
-
-        if self.deliveries.unacked:
-            self._awaiting += 1
-            self._loop.later(_OVERTAKE_AFTER, end)
-
-    def _give_back(self) -> None:
-        """Return unwanted deliveries: those of dropped queues, and all while the window is closed.
-
-        A delivery is returned only after its consumer has ended. A live consumer, even one whose
-        cancel is about to be sent, would receive it again at once, until the message counted as
-        one that crashes its workers.
-        """
-        deliveries = self.deliveries
-        if not deliveries.has_unwanted:
-            return
-        early = self._consumers.ending_queues() | (
-            deliveries.passed_queues() if self._awaiting else set()
-        )
-        waiting = {consumer for queue, consumer in deliveries.unacked.values() if queue in early}
-        numbers = deliveries.take_back(
-            lambda tag: not (tag in waiting or self._consumers.queue_of(tag))
-        )
-        self._acknowledge([(self._generation, number) for number in numbers], requeue=True)
-
-    def _close(self, done: Callable[[], None]) -> None:
-        if self.closed:
-            done()
-            return
-        self._flush_acks()
-        self.closed = True
-        self._refused.close()
-        self._link.on_up.remove(self._on_up)
-        self._link.on_down.remove(self._on_down)
-        channel = self._channel
-        self._channel = None
-        if channel is None or not channel.is_open:
-            done()
-            return
-        channel.add_on_close_callback(lambda _channel, _error: done())
-        try:
-            close_channel(self._loop, channel, self._consumers, self.deliveries)
-        except AMQPError:
-            done()
-
-
-def close_channel(
-    loop: Loop, channel: Any, consumers: SubscriptionConsumers, deliveries: UnackedDeliveries[Any]
-) -> None:
-    """Cancel the consumers, return their deliveries, then close the channel.
-
-    A queue confirms a cancel only after the acknowledgements before it, which could be lost if the
-    channel closed at once. Deliveries that a closing channel returns count as failed.
-    """
-    left = set(consumers.live_tags())
-
-    def close() -> None:
-        if channel.is_open:
-            # This includes deliveries that arrived before the cancel was confirmed.
-            if deliveries.unacked:
-                channel.basic_nack(max(deliveries.unacked), multiple=True)
-                deliveries.clear()
-            channel.close()
-
-    def on_cancelled(frame: Any) -> None:
-        left.discard(frame.method.consumer_tag)
-        if not left:
-            close()
-
-    channel.add_callback(on_cancelled, [spec.Basic.CancelOk], one_shot=False)
-    for tag in consumers.tags():
-        cancel(channel, tag)
-    loop.later(CLOSE_WITHIN if left else 0.0, close)
-
-
-class RefusedQueues:
-    """Retries the queues that this user may not read; used only in the loop's thread.
-
-    They are tried on a separate channel: a refusal closes the channel with all its deliveries.
-    """
-
-    def __init__(
-        self, loop: Loop, link: RabbitConnection, permitted: Callable[[QueueName], None]
-    ) -> None:
-        self._loop = loop
-        self._link = link
-        self._permitted = permitted
-        self._names: set[QueueName] = set()
-
-    def __contains__(self, queue: QueueName) -> bool:
-        return queue in self._names
-
-    def __bool__(self) -> bool:
-        return bool(self._names)
-
-    def add(self, queue: QueueName) -> None:
-        """Add a refused queue."""
-        if queue not in self._names:
-            self._names.add(queue)
-            self._loop.later(REFUSED_PAUSE, lambda: self._try(queue))
-
-    def close(self) -> None:
-        """Stop retrying."""
-        self._names.clear()
-
-    def _try(self, queue: QueueName) -> None:
-        if queue not in self._names:
-            return
-        connection = self._link.connection
-        if connection is None or not connection.is_open:
-            self._loop.later(REFUSED_PAUSE, lambda: self._try(queue))
-        else:
-            ScriptRunner(
-                connection, try_consuming(queue), lambda _, error: self._on_tried(queue, error)
-            )
-
-    def _on_tried(self, queue: QueueName, error: Exception | None) -> None:
-        if error is not None:
-            self._loop.later(REFUSED_PAUSE, lambda: self._try(queue))
-        elif queue in self._names:
-            self._names.remove(queue)
-            self._permitted(queue)
+        if self._timer is None:
+            self._timer = self._loop.later(seconds, review)

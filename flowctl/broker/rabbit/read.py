@@ -15,9 +15,10 @@ from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Message
 
 
-def parse_delivery(generation: int, queue: QueueName, delivered: Delivered) -> Delivery | Broken:
+def parse_delivery(
+    tag: tuple[int, int], queue: QueueName, delivered: Delivered
+) -> Delivery | Broken:
     """Return a delivery with its message, or as `Broken` if it is invalid."""
-    tag = (generation, delivered.number)
     properties = delivered.properties
     body = delivered.body
     headers = properties.get("headers") or {}

@@ -6,10 +6,9 @@ each worker reports those itself.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from flowctl.broker.base import Broken, Delivery
-from flowctl.broker.rabbit.window import UnackedDeliveries
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.received_messages import ReceivedMessages
@@ -18,39 +17,34 @@ MAX_RETURNED = 10_000
 """Maximum number of returned messages that a subscription remembers."""
 
 
-class TrackedDeliveries(UnackedDeliveries[Delivery | Broken]):
-    """Deliveries of one channel, with the IDs of those that went back to their queues."""
+class Received:
+    """The deliveries of one subscription, with the IDs of those that went back to their queues."""
 
-    def __init__(self, window: int) -> None:
-        super().__init__(window)
+    def __init__(self, unacked: Callable[[], Iterable[Delivery | Broken]]) -> None:
+        self.unacked = unacked
         self.returned: dict[str, QueueName] = {}
         """The queue by message ID."""
 
-    def note_returned(self, numbers: Iterable[int]) -> None:
-        """Remember deliveries that are about to be returned."""
-        for delivery in map(self.items.get, numbers):
+    def note_returned(self, deliveries: Iterable[Delivery | Broken]) -> None:
+        """Remember deliveries that the broker has taken back."""
+        for delivery in deliveries:
             if isinstance(delivery, Delivery) and len(self.returned) < MAX_RETURNED:
                 self.returned[delivery.message.id] = delivery.queue
 
-    def clear(self) -> None:
-        """Forget all deliveries; the broker returns them to their queues."""
-        self.note_returned(self.items)
-        super().clear()
 
-
-def take_received(channels: Iterable[TrackedDeliveries]) -> ReceivedMessages:
-    """Return what these channels hold and have returned, and forget the latter."""
+def take_received(subscriptions: Iterable[Received]) -> ReceivedMessages:
+    """Return what these subscriptions hold and have returned, and forget the latter."""
     messages: list[Outgoing] = []
     returned: dict[str, QueueName] = {}
     is_complete = True
-    for tracked in channels:
-        deliveries = (
-            delivery for delivery in tracked.items.values() if isinstance(delivery, Delivery)
-        )
+    for received in subscriptions:
         messages += [
-            Outgoing(queue=delivery.queue, message=delivery.message) for delivery in deliveries
+            Outgoing(queue=delivery.queue, message=delivery.message)
+            for delivery in received.unacked()
+            if isinstance(delivery, Delivery)
         ]
-        is_complete &= len(tracked.returned) < MAX_RETURNED
-        returned |= tracked.returned
-        tracked.returned = {}
+        is_complete &= len(received.returned) < MAX_RETURNED
+        returned |= received.returned
+        received.returned = {}
+
     return ReceivedMessages(messages=tuple(messages), returned=returned, is_complete=is_complete)

@@ -54,6 +54,7 @@ _RETURN_METHOD = 0x003C0032
 _ACK_METHOD = 0x003C0050
 _NACK_METHOD = 0x003C0078
 _DELIVER_METHOD = 0x003C003C
+_GET_OK_METHOD = 0x003C0047
 _SHORTS = [bytes([size]) for size in range(256)]
 
 
@@ -62,12 +63,15 @@ class Delivered(Struct, frozen=True):
 
     channel: int
     consumer: str
+    """Empty for the answer to a `basic.get`."""
     number: int
     redelivered: bool
     properties: dict[str, Any]
     body: bytes
     place: bytes = b""
     """The exchange and the routing key that it was published with."""
+    remaining: int = 0
+    """For the answer to a `basic.get`: the ready messages that are still in its queue."""
 
     @property
     def routing_key(self) -> str:
@@ -147,17 +151,13 @@ def encode_route(channel: int, exchange: str, queue: str, *, mandatory: bool) ->
     return head + place + _SHORTS[mandatory] + END
 
 
-def encode_acks(channel: int, upto: int, alone: Iterable[int], *, requeue: bool) -> bytes:
-    """Return the frames that acknowledge deliveries, or with `requeue` return them to their queues.
-
-    They are all deliveries up to `upto`, if it is not 0, and those in `alone`.
-    """
-    method = _NACK_METHOD if requeue else _ACK_METHOD
+def encode_acks(channel: int, upto: int, alone: Iterable[int]) -> bytes:
+    """Return the frames that acknowledge all deliveries up to `upto`, and those in `alone`."""
     chosen = [(upto, True)] if upto else []
     chosen += [(number, False) for number in alone]
     return b"".join(
         [
-            _ACK_FRAME.pack(1, channel, 13, method, number, multiple | requeue << 1, END[0])
+            _ACK_FRAME.pack(1, channel, 13, _ACK_METHOD, number, multiple, END[0])
             for number, multiple in chosen
         ]
     )
@@ -301,7 +301,7 @@ class Contents:
         kind, channel, _ = _FRAME.unpack_from(data, at)
         if kind == 1 and end - at >= _METHOD.size:
             method = _METHOD.unpack_from(data, at)[3]
-            if method not in (_DELIVER_METHOD, _RETURN_METHOD):
+            if method not in (_DELIVER_METHOD, _RETURN_METHOD, _GET_OK_METHOD):
                 return False
             self._begun[channel] = _Begun(method, data[at + _METHOD.size : end - 1])
             return True
@@ -339,10 +339,17 @@ class _Begun:
             _, at = read_short(self.arguments, 2)
             _, at = read_short(self.arguments, at)
             return Returned(channel, str(read_short(self.arguments, at)[0]), self.properties)
-        consumer, at = read_short(self.arguments, 0)
+
+        is_get = self.method == _GET_OK_METHOD
+        consumer, at = ("", 0) if is_get else read_short(self.arguments, 0)
         number, redelivered = _NUMBER.unpack_from(self.arguments, at)
-        body = b"".join(self.parts)
-        place = self.arguments[at + _NUMBER.size :]
         return Delivered(
-            channel, str(consumer), number, bool(redelivered & 1), self.properties, body, place
+            channel,
+            str(consumer),
+            number,
+            bool(redelivered & 1),
+            self.properties,
+            b"".join(self.parts),
+            self.arguments[at + _NUMBER.size :],
+            _SIZE.unpack(self.arguments[-_SIZE.size :])[0] if is_get else 0,
         )

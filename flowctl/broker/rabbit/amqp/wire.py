@@ -72,6 +72,11 @@ class Connection(SelectConnection):
         """Maximum bytes of a body in one frame."""
         return int(self.params.frame_max) - 8
 
+    @property
+    def is_short_of_channels(self) -> bool:
+        """Whether three quarters of the channels that the server allows are in use."""
+        return 4 * len(self._channels) >= 3 * int(self.params.channel_max)
+
     def abort(self, why: str) -> None:
         """Close the connection without notifying the broker."""
         self.services.stream.abort(why)

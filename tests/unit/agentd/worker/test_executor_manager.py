@@ -15,7 +15,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.commit.commits import Commit
 from agentd.worker.executors.pool import START_LIMIT, STOP_LIMIT
 from agentd.worker.executors.serial import RECALL_AFTER
-from agentd.worker.intake.prefetch import MAX_LINGER, MeanDuration
+from agentd.worker.intake.pace import MAX_LINGER, MeanDuration
 from flowctl.model.calls.messages import Outgoing
 from tests import executor_harness
 from tests.flows import item, message, route

@@ -13,7 +13,7 @@ from agentd.execution.frames import Kind
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd, route_outcome
 from agentd.worker.executors.batch_manager import BatchManager
-from agentd.worker.intake.prefetch import MeanDuration
+from agentd.worker.intake.pace import MeanDuration
 from flowctl.model.calls.error_locations import location_of
 from flowctl.model.networks.limits import Retry
 from flowctl.model.states import CallStatus

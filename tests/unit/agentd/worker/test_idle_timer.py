@@ -99,9 +99,8 @@ def test_no_message_overtakes_the_one_that_started_the_worker() -> None:
     assert idle.max_prefetch(make_assignment()) > 1000, "others begin at full speed"
     idle.restart()
     assert idle.max_prefetch(desired) == 1
-    assert idle.begin()
+    idle.begin()
     assert idle.max_prefetch(desired) > 1000
-    assert not idle.begin()
 
 
 def test_a_worker_that_only_stores_values_of_joins_is_not_held_back() -> None:

@@ -15,7 +15,7 @@ from agentd.worker.call.active_call import CallState
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.executors.many_calls import ANSWER_SECONDS, THREAD_SECONDS
 from agentd.worker.executors.process import Phase
-from agentd.worker.intake.prefetch import MeanDuration
+from agentd.worker.intake.pace import MeanDuration
 from agentd.worker.status_report import snapshot
 from flowctl.model.calls.pointers import Pointer
 from flowctl.model.networks.limits import PartitionLimit, Retry

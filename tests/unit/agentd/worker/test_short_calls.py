@@ -16,7 +16,7 @@ from agentd.worker.call.routing import CallEnd
 from agentd.worker.commit.commits import Commit
 from agentd.worker.executors import process
 from agentd.worker.executors.executor_manager import COLLECT_SECONDS, MAX_COLLECTED, EndedCalls
-from agentd.worker.intake.prefetch import MeanDuration
+from agentd.worker.intake.pace import MeanDuration
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import JSON

@@ -8,14 +8,12 @@ from flowctl.broker.rabbit.amqp.codec import Confirm, encode_acks
 from flowctl.broker.rabbit.amqp.wire import Stream
 
 
-def test_ack_and_nack_frames_match_pika() -> None:
+def test_ack_frames_match_pika() -> None:
     far = 2**40
     acks = [spec.Basic.Ack(far, multiple=True), spec.Basic.Ack(far + 2), spec.Basic.Ack(far + 5)]
     frames = b"".join(frame.Method(7, ack).marshal() for ack in acks)
-    assert encode_acks(7, far, [far + 2, far + 5], requeue=False) == frames
-    nack = frame.Method(7, spec.Basic.Nack(3, requeue=True)).marshal()
-    assert encode_acks(7, 0, [3], requeue=True) == nack
-    assert encode_acks(7, 0, [], requeue=True) == b""
+    assert encode_acks(7, far, [far + 2, far + 5]) == frames
+    assert encode_acks(7, 0, []) == b""
 
 
 def test_confirms_are_read_where_they_are_awaited() -> None:

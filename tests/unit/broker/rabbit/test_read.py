@@ -11,7 +11,7 @@ from tests.inbox import message
 
 
 def parse_delivered(properties: dict[str, Any], body: bytes = b"1") -> Delivery | Broken:
-    return parse_delivery(3, "q", Delivered(1, "tag", 7, True, properties, body))
+    return parse_delivery((3, 7), "q", Delivered(1, "tag", 7, True, properties, body))
 
 
 def sent_properties(one: Message) -> dict[str, Any]:

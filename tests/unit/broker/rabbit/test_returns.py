@@ -12,7 +12,9 @@ from flowctl.broker.rabbit.read import forward_properties, parse_delivery, reada
 
 
 def make_delivery(headers: dict[str, Any], *, redelivered: bool) -> Delivery:
-    found = parse_delivery(3, "q", Delivered(1, "tag", 7, redelivered, {"headers": headers}, b"1"))
+    found = parse_delivery(
+        (3, 7), "q", Delivered(1, "tag", 7, redelivered, {"headers": headers}, b"1")
+    )
     assert isinstance(found, Delivery)
     return found
 

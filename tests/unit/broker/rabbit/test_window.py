@@ -1,10 +1,6 @@
 from __future__ import annotations
 
-import pytest
-from hypothesis import given
-from hypothesis import strategies as st
-
-from flowctl.broker.rabbit.window import UnackedDeliveries, UnconfirmedPublishes
+from flowctl.broker.rabbit.window import UnconfirmedPublishes
 
 
 def window_with(count: int, *, limit: int = 100, size: int = 1) -> UnconfirmedPublishes[str]:
@@ -39,65 +35,3 @@ def test_lost_messages_are_returned_in_order_and_numbering_restarts() -> None:
     assert window.pop_all() == ["m1", "m3"]
     window.add("new", 1)
     assert window.pop_confirmed(1, multiple=False) == ["new"]
-
-
-def intake_with(window: int, count: int) -> UnackedDeliveries[int]:
-    intake: UnackedDeliveries[int] = UnackedDeliveries(window)
-    for number in range(1, count + 1):
-        intake.add(number, "q", "c", number)
-    return intake
-
-
-def test_deliveries_do_not_exceed_the_window() -> None:
-    intake = intake_with(2, 4)
-    assert intake.due() == [1, 2]
-    assert intake.due() == []
-    assert intake.forget([1]) == (1, [])
-    assert intake.due() == [3]
-
-
-def test_acks_collapse_where_they_are_contiguous() -> None:
-    intake = intake_with(10, 6)
-    intake.due()
-    assert intake.forget([1, 2, 4, 6]) == (2, [4, 6])
-    assert intake.forget([3, 5]) == (5, [])
-
-
-def test_duplicate_and_unknown_acks_are_ignored() -> None:
-    intake = intake_with(10, 2)
-    assert intake.forget([1, 7]) == (1, [])
-    assert intake.forget([1]) == (0, [])
-
-
-def test_zero_window_holds_incoming_deliveries() -> None:
-    intake = intake_with(0, 2)
-    assert intake.due() == []
-    assert intake.take_back(lambda consumer: False) == []
-    assert intake.take_back(lambda consumer: True) == [1, 2]
-    assert intake.take_back(lambda consumer: True) == []
-
-
-def test_held_deliveries_of_one_queue_are_requeued_separately() -> None:
-    intake: UnackedDeliveries[int] = UnackedDeliveries(1)
-    intake.add(1, "a", "c", 1)
-    intake.add(2, "b", "d", 2)
-    intake.park({"a"})
-    assert intake.due() == [2]  # what is parked takes no room
-    assert intake.take_back(lambda consumer: consumer != "c") == []
-    assert intake.take_back(lambda consumer: consumer == "c") == [1]
-    assert intake.take_back(lambda consumer: True) == []
-
-
-@pytest.mark.slow
-@given(st.lists(st.sets(st.integers(1, 40)), max_size=20))
-def test_every_delivery_is_acked_or_requeued_exactly_once(groups: list[set[int]]) -> None:
-    intake = intake_with(40, 40)
-    intake.due()
-    open_numbers = set(range(1, 41))
-    for group in groups:
-        upto, alone = intake.forget(group)
-        reported = {number for number in open_numbers if number <= upto} | set(alone)
-        assert reported == group & open_numbers
-        open_numbers -= reported
-    assert set(intake.unacked) == open_numbers
-    assert intake.per_queue["q"] == intake.per_consumer["c"] == len(open_numbers)

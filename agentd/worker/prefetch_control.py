@@ -1,0 +1,169 @@
+"""Applies the decision of `intake/prefetch.py` to the lanes of a worker."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Sequence
+from math import inf
+
+from agentd.worker.call.active_call import ActiveCall, CallState
+from agentd.worker.call.joins import is_gathered
+from agentd.worker.commit.long_calls import CLAIMED_AFTER
+from agentd.worker.executors.batch_manager import OVERDUE
+from agentd.worker.executors.sides import Sides
+from agentd.worker.intake.admission import Admission
+from agentd.worker.intake.consumer import GATHERS, MAX_GATHERED, Consumer, Tag, Windows
+from agentd.worker.intake.partition_demand import Demand, PartitionIntake
+from agentd.worker.intake.prefetch import Holding, Load, decide, is_outdated
+from agentd.worker.intake.triage import Triage, lane_of
+from flowctl.model.addresses import QueueName
+from flowctl.model.cluster.placement import Assignment
+
+_RATE_SECONDS = 0.5
+"""Seconds of a rate for which calls are held; the worker decides at least so often."""
+_HELD = "held"
+"""Counts as the lane of calls that were taken from the database."""
+
+
+class PrefetchControl:
+    """Reads the state of a worker, and sets its prefetch; used under the worker's `LoopLock`."""
+
+    def __init__(
+        self,
+        sides: Sides,
+        admission: Admission,
+        triage: Triage,
+        consumer: Consumer,
+        partitions: PartitionIntake,
+    ) -> None:
+        self.holding = Holding()
+        self.is_open = False
+        """Whether further calls may arrive now or soon."""
+        self.due = inf
+        """When `apply` must be called."""
+        self._sides = sides
+        self._admission = admission
+        self._triage = triage
+        self._consumer = consumer
+        self._partitions = partitions
+        self._counted = 0
+        self._has_claims = False
+        self._has_stuck_gathers = False
+
+    def note_change(self) -> None:
+        """Note that calls have arrived, started or ended."""
+        recent = self._sides.stable.recent
+        has_others = self._has_claims or self._admission.canary
+        if has_others or is_outdated(self.holding, recent, self._counted):
+            self.due = 0.0
+
+    def apply(
+        self,
+        assignment: Assignment | None,
+        in_flight: Collection[ActiveCall],
+        demand: Callable[[Demand], None],
+        *,
+        accepts: bool,
+        most: int,
+    ) -> bool:
+        """Set the prefetch of all lanes, up to `most`; return whether waiting calls must return."""
+        admission = self._admission
+        holding = self.holding = self._decide()
+        self.due = holding.review_at
+        # Without the parameters of its task, a join would be complete with its first value.
+        self.is_open = accepts and self._partitions.has_loaded and holding.slots > 0
+
+        running = self._sides.in_use.running_calls()
+        self._has_claims = any(call.state is CallState.CLAIMED for call in running)
+        by_rate = admission.rate.max_prefetch(len(running) + self._sides.extra, _RATE_SECONDS)
+        most = min(most, by_rate) if self.is_open else 0
+
+        by_lane = self._prefetch_by_lane(running, most)
+        of_intake = self._partitions.prefetch_by_lane(accepts=accepts)
+        singly = by_lane.keys() - {GATHERS, *admission.batch_tasks} if holding.singly else set()
+        for_ended = 0 if holding.singly else min(most, holding.spare) // 4
+        windows = Windows(by_lane | of_intake, accepts, singly, for_ended)
+        self._consumer.set_prefetch(windows, self._deliveries_of_blocked(in_flight))
+
+        # A lane without spare calls shows no backlog by its deliveries.
+        admission.backlogs.set_prefetch(0 if holding.singly else min(most, holding.calls))
+
+        taken = min(by_lane.pop(_HELD), holding.taken + self._sides.extra)
+        wanted = Demand(assignment, accepts, taken, by_lane)
+        if not admission.has_partitions:  # a job for the committer would end the lingering
+            wanted = Demand(assignment, accepts)
+        if changed := self._partitions.change(wanted):
+            demand(changed)
+
+        is_stuck = bool(holding.stuck_for)
+        return not accepts or is_stuck or holding.returns_waiting or self._has_overdue_calls()
+
+    def _decide(self) -> Holding:
+        stable = self._sides.stable
+        waiting = [call for call in self._admission.waiting if not is_gathered(call)]
+        by_lane = Counter((lane_of(call.route), call.route.rank) for call in waiting)
+        shared_mean = stable.pace.mean if stable.pace.known else inf
+        load = Load(
+            now=self._admission.clock.monotonic(),
+            slots=stable.slots(),
+            started=[call.started for call in stable.running_calls()],
+            waiting=max(by_lane.values(), default=0),
+            waiting_since=min((call.delivered for call in waiting), default=inf),
+            shared_mean=shared_mean if stable.pool.limit else None,
+        )
+
+        holding = decide(load, stable.recent, self.holding)
+        self._counted = stable.recent.count
+        self._has_stuck_gathers = bool(holding.stuck_for) and (
+            self._has_stuck_gathers or len(waiting) < len(self._admission.waiting)
+        )
+        return holding
+
+    def _prefetch_by_lane(self, running: Sequence[ActiveCall], most: int) -> dict[str, int]:
+        holding = self.holding._replace(spare=self.holding.spare + self._sides.extra)
+        by_lane = Counter(map(self._lane_of, running))
+
+        prefetch = {GATHERS: MAX_GATHERED if self.is_open and not self._has_stuck_gathers else 0}
+        for lane in (_HELD, *self._consumer.call_lanes(self._triage.separate)):
+            socket = lane.partition(":")[0]
+            calls = min(most, holding.of_lane(lane, by_lane))
+            if socket in self._triage.separate:
+                calls = self._prefetch_of_socket(socket, calls, running, most)
+            prefetch[lane] = calls
+        return prefetch
+
+    def _lane_of(self, call: ActiveCall) -> str:
+        """Return the lane whose prefetch counts a running call; empty if none does."""
+        if call.place:
+            return call.route.socket.name if call.route.has_lane else _HELD
+        # A claimed call occupies an executor, but is acknowledged.
+        tags = () if call.state is CallState.CLAIMED else call.tags[:1]
+        return self._consumer.lane_of(tags[0]) if tags else ""
+
+    def _prefetch_of_socket(
+        self, socket: str, calls: int, running: Sequence[ActiveCall], most: int
+    ) -> int:
+        """Return the prefetch of a socket with a separate lane, of which `calls` could start."""
+        # A batch fills while the slots are busy.
+        batches = 0 if self.holding.stuck_for > OVERDUE else min(most, self.holding.calls)
+        for_batches, in_batches = self._sides.batch_prefetch(socket, batches)
+        by_rate = self._admission.max_prefetch_of_socket(socket, running, most, _RATE_SECONDS)
+        return min(calls if for_batches is None else for_batches, by_rate + in_batches)
+
+    def _has_overdue_calls(self) -> bool:
+        """Return whether a call of a canary or of a low priority nears the broker's ack timeout."""
+        admission = self._admission
+        if admission.canary and admission.canary.is_overdue(admission.now):
+            return True
+        if not (admission.waiting and admission.backlogs.is_used):
+            return False
+        return admission.clock.monotonic() - admission.waiting[-1].delivered > CLAIMED_AFTER
+
+    def _deliveries_of_blocked(self, calls: Collection[ActiveCall]) -> list[tuple[QueueName, Tag]]:
+        blocked = self._triage.blocked
+        return [
+            (call.route.queue, tag)
+            for call in (calls if blocked else ())
+            if call.route.socket.name in blocked
+            for tag in call.tags.copy()  # the committer takes them
+        ]

@@ -1,0 +1,198 @@
+"""Decides which queue of a subscription is asked for messages, and how. Pure.
+
+A queue that is believed empty is *watched* by a consumer with credit. When that credit is used up,
+the queue may have more, and joins the *rotation*. Free places go to the queues of the rotation.
+
+If calls take time, messages are fetched *singly*, so that each can be returned on its own:
+
+- With a place for each queue of the rotation, each gets a further consumer with a prefetch of 1.
+  So a steady task costs only its acknowledgements.
+- With fewer places, the queues take turns by `basic.get`, whose answer counts the rest.
+- While other queues wait, a consumer ends with its call, and its queue goes to the back.
+
+Otherwise a queue gets a consumer for all places that the others leave, or for its equal share. The
+sum may exceed the prefetch; the subscription returns what then waits for too long.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import NamedTuple
+
+from flowctl.broker.rabbit.consumer_channel import QueueConsumer
+from flowctl.model.addresses import QueueName
+
+GET = 0
+"""The `prefetch` of a `Request` for a `basic.get`."""
+MAX_PREFETCH = 2000
+"""Maximum prefetch of one consumer: quorum queues may not grant more."""
+FILLED_WITHIN = 0.05
+"""Seconds for which new credit of a large consumer is expected to be used."""
+_SMALL = 32
+"""A consumer with less than this fraction of the prefetch of its queue is not worth its channel."""
+
+
+class Request(NamedTuple):
+    """A consumer to start, or a `GET`."""
+
+    queue: QueueName
+    prefetch: int
+
+
+class Room(NamedTuple):
+    """What the receiver of a subscription holds."""
+
+    prefetch: int
+    singly: bool
+    passed: int
+    """Deliveries that it has and has not settled."""
+    buffered: int
+    """Deliveries that wait for a place."""
+
+    @property
+    def free(self) -> int:
+        """The places for which no delivery has arrived; negative if there are too many."""
+        return self.prefetch - self.passed - self.buffered
+
+
+class Turns:
+    """The queues that can be consumed; each has credit, or is asked, rotating or unwatched."""
+
+    def __init__(self) -> None:
+        self.consumers: dict[QueueName, list[QueueConsumer]] = {}
+        self.rotation: dict[QueueName, None] = {}
+        """In the order of their next turn."""
+        self._unwatched: dict[QueueName, None] = {}
+        self._asked: set[QueueName] = set()
+
+    def add(self, queue: QueueName) -> None:
+        """Add a queue that exists."""
+        self.consumers.setdefault(queue, [])
+        self._watch_unless_served(queue)
+
+    def remove(self, queue: QueueName) -> None:
+        """Remove a queue, if it is known."""
+        for by_queue in (self.consumers, self.rotation, self._unwatched):
+            by_queue.pop(queue, None)
+        self._asked.discard(queue)
+
+    def note_exhausted(self, queue: QueueName) -> None:
+        """Note that a consumer of a queue has used up its credit."""
+        if queue in self.consumers and not self._credit(queue):
+            self.rotation.setdefault(queue)
+            self._unwatched.pop(queue, None)
+
+    def note_answer(self, queue: QueueName, *, has_more: bool) -> None:
+        """Note the answer to a `GET`."""
+        self._asked.discard(queue)
+        if has_more and queue in self.consumers:
+            self.rotation.setdefault(queue)
+        self._watch_unless_served(queue)
+
+    def note_ended(self, consumer: QueueConsumer) -> None:
+        """Note that a consumer passes on nothing more."""
+        queue = consumer.queue
+        if consumer in self.consumers.get(queue, ()):
+            self.consumers[queue].remove(consumer)
+            self._watch_unless_served(queue)
+
+    def _watch_unless_served(self, queue: QueueName) -> None:
+        is_served = queue in self.rotation or queue in self._asked
+        if queue in self.consumers and not (is_served or self._credit(queue)):
+            self._unwatched.setdefault(queue)
+
+    def keeps(self, consumer: QueueConsumer, room: Room) -> bool:
+        """Return whether a consumer whose calls have all ended gets credit again."""
+        granted = self._granted(consumer.queue)
+        if room.free <= 0 or granted > room.prefetch:
+            return False
+        if not room.singly:
+            return consumer.prefetch >= granted // _SMALL
+
+        has_rivals = bool(self.rotation.keys() - {consumer.queue} or self._asked)
+        return consumer.prefetch == 1 and not has_rivals
+
+    def end_turn(self, consumer: QueueConsumer) -> None:
+        """Note that a consumer was cancelled instead; its queue goes to the back."""
+        if consumer.queue in self.rotation:
+            self.rotation[consumer.queue] = self.rotation.pop(consumer.queue)
+        self.note_ended(consumer)
+
+    def requests(self, room: Room, closed: Collection[QueueName], now: float) -> list[Request]:
+        """Return what to request now, of all queues but the `closed` ones.
+
+        The caller adds the consumers that it starts to `consumers`.
+        """
+        if not room.prefetch or not (self._unwatched or self.rotation):
+            return []
+
+        unwatched = [queue for queue in self._unwatched if queue not in closed]
+        for queue in unwatched:
+            del self._unwatched[queue]
+
+        # One consumer keeps the order of a queue, which the intake of held calls needs.
+        if len(self.consumers) == 1 and not room.singly:
+            self.rotation |= dict.fromkeys(unwatched)
+        watches = [Request(queue, 1) for queue in unwatched if queue not in self.rotation]
+
+        waiting = [queue for queue in self.rotation if queue not in closed]
+        if room.singly:
+            return watches + self._take_turns(waiting, room.free - len(self._asked))
+        if room.passed < room.prefetch and waiting:
+            return watches + self._share_out(waiting, room, now)
+        return watches
+
+    def _take_turns(self, waiting: list[QueueName], free: int) -> list[Request]:
+        for queue in waiting:
+            if self._credit(queue):
+                del self.rotation[queue]
+        waiting = [queue for queue in waiting if queue in self.rotation]
+
+        requests = []
+        for queue in waiting[: max(0, free)]:
+            del self.rotation[queue]
+            if free < len(waiting) or self._asked:
+                self._asked.add(queue)
+                requests.append(Request(queue, GET))
+            else:
+                # Doubling fills many places in few round trips, and wastes few consumers.
+                count = min(len(self.consumers[queue]), free // (2 * len(waiting)))
+                requests += [Request(queue, 1)] * max(1, count)
+        return requests
+
+    def _share_out(self, waiting: list[QueueName], room: Room, now: float) -> list[Request]:
+        expected = 0
+        active = set(waiting)
+        for queue, consumers in self.consumers.items():
+            for consumer in consumers:
+                is_new = now - consumer.credited_at < FILLED_WITHIN
+                if is_new:
+                    expected += max(0, consumer.credit)
+                if is_new or consumer.credit < consumer.prefetch:
+                    active.add(queue)
+
+        unused = room.free - expected
+        requests = []
+        for number, queue in enumerate(waiting):
+            granted = self._granted(queue)
+            of_unused = -(-unused // (len(waiting) - number))
+            to_share = min(max(1, room.prefetch // len(active)) - granted, max(1, granted))
+            size = min(max(of_unused, to_share), room.prefetch - granted, MAX_PREFETCH)
+
+            if is_granted := size >= max(1, granted // _SMALL):
+                requests.append(Request(queue, size))
+                unused -= size
+            if is_granted or self._credit(queue):
+                del self.rotation[queue]
+        return requests
+
+    def expects_unused_credit(self, room: Room) -> bool:
+        """Return whether a queue may get more when the credit of another has stayed unused."""
+        has_place = room.free > max(0, room.prefetch // _SMALL - 1)
+        return has_place and bool(self.rotation) and not room.singly
+
+    def _granted(self, queue: QueueName) -> int:
+        return sum(consumer.prefetch for consumer in self.consumers.get(queue, ()))
+
+    def _credit(self, queue: QueueName) -> int:
+        return sum(max(0, consumer.credit) for consumer in self.consumers[queue])
