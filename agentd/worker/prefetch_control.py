@@ -85,8 +85,9 @@ class PrefetchControl:
         windows = Windows(by_lane | of_intake, accepts, singly, for_ended)
         self._consumer.set_prefetch(windows, self._deliveries_of_blocked(in_flight))
 
-        # A lane without spare calls shows no backlog by its deliveries.
-        admission.backlogs.set_prefetch(0 if holding.singly else min(most, holding.calls))
+        # Without a free slot, no delivery shows a backlog.
+        is_full = holding.singly and len(running) >= holding.slots
+        admission.backlogs.set_prefetch(0 if is_full else min(most, holding.calls))
 
         taken = min(by_lane.pop(_HELD), holding.taken + self._sides.extra)
         wanted = Demand(assignment, accepts, taken, by_lane)
@@ -100,7 +101,12 @@ class PrefetchControl:
 
     def _decide(self) -> Holding:
         stable = self._sides.stable
+        backlogs = self._admission.backlogs
         waiting = [call for call in self._admission.waiting if not is_gathered(call)]
+        has_gathered = len(waiting) < len(self._admission.waiting)
+        if backlogs.is_used:
+            waiting = [call for call in waiting if not backlogs.is_behind_backlog(call)]
+
         by_lane = Counter((lane_of(call.route), call.route.rank) for call in waiting)
         shared_mean = stable.pace.mean if stable.pace.known else inf
         load = Load(
@@ -115,7 +121,7 @@ class PrefetchControl:
         holding = decide(load, stable.recent, self.holding)
         self._counted = stable.recent.count
         self._has_stuck_gathers = bool(holding.stuck_for) and (
-            self._has_stuck_gathers or len(waiting) < len(self._admission.waiting)
+            self._has_stuck_gathers or has_gathered
         )
         return holding
 

@@ -40,6 +40,8 @@ class Backlogs:
         """Lane and rank of the queues for which lower ones wait."""
         self._ranks: dict[str, int] = {}
         """By lane: the highest priority that may have a backlog."""
+        self._counted: dict[str, int] = {}
+        """By lane: the highest priority that had ready messages at the last count."""
         self._arrived = Counter[tuple[str, int]]()
         """Calls since the last count, by lane and rank."""
         self._prefetch = 0
@@ -87,6 +89,10 @@ class Backlogs:
         )
         return self._is_needed
 
+    def is_behind_backlog(self, call: ActiveCall) -> bool:
+        """Return whether the last count found messages that every worker starts before a call."""
+        return self._counted.get(lane_of(call.route), _LOWEST) < call.route.rank
+
     @property
     def count_due(self) -> float:
         """When `to_count` returns queues, in monotonic seconds."""
@@ -103,7 +109,8 @@ class Backlogs:
     def report(self, filled: Iterable[QueueName], now: float) -> None:
         """Set the queues that had ready messages."""
         places = [self._queues[queue] for queue in filled if queue in self._queues]
-        self._ranks = dict.fromkeys(self._ranks, _LOWEST) | dict(sorted(places, reverse=True))
+        self._counted = dict(sorted(places, reverse=True))
+        self._ranks = dict.fromkeys(self._ranks, _LOWEST) | self._counted
         self._arrived.clear()
         self._is_counting = False
         self._count_at = now + RECOUNT_AFTER if places else now

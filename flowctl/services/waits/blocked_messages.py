@@ -47,21 +47,23 @@ def explain_queues(
     }
     by_queue: dict[QueueName, Socket | Plug] = {end.queue: end for end in ends}
     is_unread = any(row.ready and not row.consumers and readers.get(row.name) for row in rows)
-    busy = _fully_busy(control, network, known) if is_unread else set()
+    busy = _busy_executors(control, network) if is_unread else Counter()
     return [_explain(row, readers.get(row.name), by_queue.get(row.name), busy) for row in rows]
 
 
-def _fully_busy(
-    control: Control, network: str, known: Mapping[tuple[str, str], Processor]
-) -> set[tuple[str, str]]:
-    """Return the (network, processor) whose executors all run calls.
-
-    Workers stop consuming during long calls.
-    """
+def _busy_executors(control: Control, network: str) -> Counter[tuple[str, str]]:
+    """Return the number of running calls by (network, processor)."""
     busy: Counter[tuple[str, str]] = Counter()
     for worker in control.store.fleet.workers(network):
         busy[worker.network, worker.processor] += worker.busy
-    return {key for key in known if 0 < known[key].running_concurrency <= busy[key]}
+    return busy
+
+
+def _why_unread(reader: Processor, busy: int) -> str:
+    """Return why a queue has no consumer; it needs none while it waits for its turn."""
+    if not busy:
+        return findings.NO_CONSUMER
+    return findings.ALL_BUSY if 0 < reader.running_concurrency <= busy else ""
 
 
 def reason(control: Control, queue: QueueName) -> str:
@@ -100,7 +102,10 @@ def _reader(end: Socket | Plug) -> str:
 
 
 def _explain(
-    row: QueueRow, reader: Processor | None, end: Socket | Plug | None, busy: set[tuple[str, str]]
+    row: QueueRow,
+    reader: Processor | None,
+    end: Socket | Plug | None,
+    busy: Counter[tuple[str, str]],
 ) -> QueueRow:
     if not row.ready or row.role in ("dead", "trash"):
         return replace(row, reason="")
@@ -114,8 +119,7 @@ def _explain(
     )
     socket = end.name if isinstance(end, Socket) else end.spec.target
     obstacle = socket_state.main_obstacle(reader, socket)
-    unread = findings.ALL_BUSY if (reader.network, reader.name) in busy else findings.NO_CONSUMER
-    why = "" if row.consumers else unread
+    why = "" if row.consumers else _why_unread(reader, busy[reader.network, reader.name])
     if obstacle:
         why = obstacle.finding.text
     is_paused = obstacle is not None and obstacle.reason in socket_state.PAUSES

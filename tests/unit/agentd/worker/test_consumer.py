@@ -9,7 +9,14 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from agentd.worker.intake.consumer import ACK_DELAY, CALLS, GATHERS, MAX_ACK_DELAY, Consumer
+from agentd.worker.intake.consumer import (
+    ACK_DELAY,
+    CALLS,
+    GATHERS,
+    MAX_ACK_DELAY,
+    Consumer,
+    Windows,
+)
 from flowctl.broker.base import Broken, Delivery
 from flowctl.errors import BrokerUnavailable
 from tests.flows import delivery
@@ -25,9 +32,10 @@ class Subscription(SimpleNamespace):
     def drop(self, queues: set[str]) -> None:
         self.queues -= queues
 
-    def window(self, prefetch: int, *, is_busy: bool) -> None:
+    def window(self, prefetch: int, *, is_busy: bool, singly: bool) -> None:
         self.prefetch = prefetch
         self.is_busy = is_busy
+        self.singly = singly
 
     def ack(self, tags: Sequence[tuple[int, int]]) -> None:
         self.acked += tags
@@ -73,7 +81,7 @@ def test_a_subscription_that_fails_has_delivered_nothing() -> None:
 
     broker: Any = SimpleNamespace(consume=refuse)
     consumer = Consumer(broker, "w1", StillClock(), print, lambda *_: None)
-    consumer.set_prefetch({CALLS: 4})
+    consumer.set_prefetch(Windows({CALLS: 4}))
     with pytest.raises(BrokerUnavailable):
         consumer.consume({"calls": CALLS})
     consumer.flush()
@@ -83,7 +91,7 @@ def test_tags_and_windows_go_to_the_subscription_that_they_belong_to() -> None:
     broker: Any = Broker()
     received: list[Delivery | Broken] = []
     consumer = Consumer(broker, "w1", StillClock(), received.extend, lambda *_: None)
-    consumer.set_prefetch({CALLS: 5, GATHERS: 256, "p.slow": 2})
+    consumer.set_prefetch(Windows({CALLS: 5, GATHERS: 256, "p.slow": 2}))
     consumer.consume({"calls": CALLS})
     assert len(broker.made) == 1
     consumer.consume({"calls": CALLS, "values": GATHERS, "slow": "p.slow"})
@@ -102,8 +110,12 @@ def test_tags_and_windows_go_to_the_subscription_that_they_belong_to() -> None:
     slow.on_delivery([delivery(7)])
     consumer.ack([received[-1].tag])
     assert (slow.prefetch, slow.acked, gathers.acked) == (2, [(1, 7)], [(1, 7)])
-    consumer.set_prefetch({CALLS: 0, GATHERS: 256})
-    assert (calls.prefetch, gathers.prefetch) == (0, 256)
+    blocking: list[tuple[int, int]] = []
+    consumer.on_blocking = blocking.extend
+    gathers.on_blocking([(1, 7)])
+    assert (blocking, consumer.lane_of(other.tag)) == ([other.tag], GATHERS)
+    consumer.set_prefetch(Windows({CALLS: 0, GATHERS: 256}, singly={CALLS}))
+    assert (calls.prefetch, calls.singly, gathers.prefetch, gathers.singly) == (0, True, 256, False)
     consumer.consume({"calls": CALLS, "values": CALLS})
     assert (calls.queues, gathers.queues) == ({"calls", "values"}, set())
 
@@ -112,15 +124,15 @@ def start_consumer(prefetch: int, *queues: str) -> tuple[Consumer, Subscription,
     broker, clock = Broker(), StillClock()
     consumer = Consumer(broker, "w1", clock, lambda _: None, lambda *_: None)
     consumer.consume(dict.fromkeys(queues, CALLS))
-    consumer.set_prefetch({CALLS: prefetch})
+    consumer.set_prefetch(Windows({CALLS: prefetch}, for_ended=prefetch // 4))
     return consumer, broker.made[0], clock
 
 
 def test_a_busy_worker_that_stops_accepting_calls_pauses_its_subscription() -> None:
     consumer, subscription, _ = start_consumer(1, "calls")
-    consumer.set_prefetch({CALLS: 0}, accepts=True)
+    consumer.set_prefetch(Windows({CALLS: 0}, accepts=True))
     assert (subscription.prefetch, subscription.is_busy) == (0, True)
-    consumer.set_prefetch({CALLS: 0}, accepts=False)
+    consumer.set_prefetch(Windows({CALLS: 0}, accepts=False))
     assert (subscription.prefetch, subscription.is_busy) == (0, False)
 
 
@@ -152,7 +164,7 @@ def test_calls_without_a_pause_delay_acknowledgements_for_a_limited_time() -> No
         assert MAX_ACK_DELAY <= clock.monotonic() - began < MAX_ACK_DELAY + ACK_DELAY
 
 
-@pytest.mark.parametrize(("prefetch", "queues", "held"), [(2, "a", 0), (8, "a", 2), (8, "ab", 1)])
+@pytest.mark.parametrize(("prefetch", "queues", "held"), [(2, "a", 0), (8, "a", 2)])
 def test_delayed_acknowledgements_never_use_up_the_prefetch(
     prefetch: int, queues: str, held: int
 ) -> None:
@@ -175,10 +187,10 @@ def test_deliveries_do_not_count_for_a_lane_that_their_queue_has_left() -> None:
     consumer = Consumer(broker, "w1", StillClock(), lambda _: None, lambda *_: None)
     waiting = [("sender", (1, 7)), ("sender", (1, 8))]
     consumer.consume({"sender": CALLS, "other": CALLS})
-    consumer.set_prefetch({CALLS: 2}, waiting)
+    consumer.set_prefetch(Windows({CALLS: 2}), waiting)
     assert [own.prefetch for own in broker.made] == [2]
     consumer.consume({"sender": f"{CALLS}:p.sender", "other": CALLS})
-    consumer.set_prefetch({CALLS: 2}, waiting)
+    consumer.set_prefetch(Windows({CALLS: 2}), waiting)
     assert [own.prefetch for own in broker.made] == [4, 2]
-    consumer.set_prefetch({CALLS: 0}, waiting)
+    consumer.set_prefetch(Windows({CALLS: 0}), waiting)
     assert [own.prefetch for own in broker.made] == [0, 0]

@@ -77,13 +77,13 @@ def test_call_queued_behind_a_long_call_is_recalled_and_runs_once(stand: Stand) 
     ]
 
 
-def test_prefetch_grows_after_a_few_short_calls(stand: Stand) -> None:
-    assert stand.crew.desired_prefetch() == 2
+def test_ended_calls_are_counted_for_the_prefetch(stand: Stand) -> None:
     for number in range(1, 10):
         assert stand.crew.take(call(number))
         stand.crew.flush()
         stand.turn_until(lambda number=number: len(stand.ended) == number)
-    assert stand.crew.desired_prefetch() > 2
+
+    assert (stand.crew.slots(), stand.crew.recent.count) == (1, 9)
 
 
 def test_crash_after_a_recall_is_attributed_to_the_running_call(stand: Stand) -> None:
@@ -210,18 +210,6 @@ def test_pool_is_idle_when_all_desired_executors_are_idle(stand: Stand) -> None:
     assert pool.is_idle
 
 
-def test_the_prefetch_ignores_small_changes_of_short_calls_only(stand: Stand) -> None:
-    def windows(*means: float) -> list[int]:
-        found = []
-        for mean in means:
-            stand.crew.set_pace(MeanDuration(mean=mean, seen=50))
-            found.append(stand.crew.desired_prefetch())
-        return found
-
-    assert windows(0.0049, 0.0051, 0.0049, 0.0099) == [36, 36, 36, 16]
-    assert windows(0.2, 0.4) == [2, 1]
-
-
 def test_outcomes_wait_longest_if_nothing_depends_on_them(stand: Stand) -> None:
     stand.give([call(0)])
     stand.crew.set_pace(MeanDuration(mean=0.005, seen=50))
@@ -248,7 +236,7 @@ def test_new_executors_leave_a_place_for_the_call_of_an_old_one(tmp_path: Path) 
     crew.flush()
     stand.clock.seconds += 60
     assert not crew.take(call(2))
-    assert crew.is_stuck(), "waiting messages are left to other workers"
+    assert len(crew.running_calls()) == crew.slots(), "waiting messages are left to other workers"
     (stand.folder / "gate").touch()
     stand.turn_until(lambda: len(stand.ended) == 2)
     assert crew.take(call(2))

@@ -128,12 +128,10 @@ def test_concurrency_limits_the_calls_of_all_executors(start: Start) -> None:
     stand = start("def rows(name): wait_for('end')", executors=2)
     manager = stand.crew
     manager.pool.resize(processor("parse", calls_per_executor=3).spec, 5)
-    assert (len(stand.ready), manager.desired_prefetch()) == (2, 5)
+    assert (len(stand.ready), manager.slots()) == (2, 5)
     assert stand.start(*"abcdef") == [True] * 5 + [False]
     assert sorted(len(executor.calls) for executor in manager.pool) == [2, 3]
-    assert (manager.has_room(), manager.is_stuck()) == (False, False)
-    stand.clock.seconds += 10
-    assert manager.is_stuck()
+    assert (manager.has_room(), len(manager.running_calls())) == (False, 5)
     view = snapshot(manager.pool, None, 0.0, is_draining=False)
     assert (view.serving, view.busy) == (2, 5)
 
