@@ -34,6 +34,7 @@ TITLES = {
     "typed": "Typed calls", "causes": "Causes of failures", "planner": "Planning", "containers": "Containers",
     "batches": "Batches", "partitions": "Limits by a field", "waits": "Waiting runs", "streams": "Streams",
     "unused-embedded": "Processors that nobody calls", "unused-servers": "The same on servers",
+    "ordinary": "Calls that take time",
     "heavy": "A heavy application", "tasks": "Many tasks", "endurance": "Memory over millions of calls",
     "workers": "Many workers", "tags": "Versions and tags", "releases": "Canaries",
     "retention": "Retention", "large": "Large", "backlog": "A million messages that wait", "run": "This run",

@@ -12,8 +12,10 @@ from tests.bench.names import (
     DASK,
     DBOS,
     DRAMATIQ,
+    DRAMATIQ_PROCESSES,
     EMBEDDED,
     HUEY,
+    ORDINARY_SYSTEMS,
     OURS,
     PGQUEUER,
     QUEUE_ALONE,
@@ -79,6 +81,22 @@ HEAVY_QUANTITIES = (
     Quantity("the same with `flowctl apply`, s", "deploy with its command"),
     Quantity("CPU time of a new process and its call, s", "new process"),
 )
+ORDINARY_COLUMNS = {
+    DRAMATIQ_PROCESSES if name == DRAMATIQ else name: title for name, title in SYSTEMS.items()
+}
+ORDINARY_LOAD = "calls that take time: 24 tasks, 8 processes"
+ORDINARY_IN_README = (
+    Quantity("busy share of the processes while calls wait", "busy", max),
+    Quantity("median wait at 80 % load, s", "wait"),
+)
+ORDINARY_QUANTITIES = (
+    *ORDINARY_IN_README,
+    Quantity("calls of the busier worker, of a batch of 400", "split"),
+    Quantity("deliveries for each call of a backlog", "deliveries"),
+    Quantity("wait of one call beside another task's backlog, s", "rare"),
+    Quantity("mixed traffic: idle time beside a waiting call, %", "mixed idle"),
+    Quantity("mixed traffic: mean wait, times that of an ideal dispatcher", "mixed wait"),
+)
 SERVER_LIMITS = {
     "confirmed sends per second to a quorum queue, from a loop": "loop",
     "CPU time of RabbitMQ per call at 100 a second, ms": "cpu of servers",
@@ -107,6 +125,9 @@ def overview(figures: Figures) -> str:
     for part, load, quantities in loads:
         shown = [quantity for quantity in quantities if quantity.name not in ONLY_IN_MANUAL]
         rows += _rows_of_load(without_rounds, part, load, shown, SYSTEMS)
+    rows += _rows_of_load(
+        without_rounds, "ordinary", ORDINARY_LOAD, ORDINARY_IN_README, ORDINARY_COLUMNS
+    )
     return markdown_table(rows, ["", *SYSTEMS.values()])
 
 
@@ -132,6 +153,15 @@ def heavy_application(figures: Figures) -> str:
     """flowctl beside Celery, with a heavy application."""
     rows = [_row(figures, "heavy", quantity, HEAVY_SYSTEMS) for quantity in HEAVY_QUANTITIES]
     return markdown_table(list(filter(None, rows)), [HEAVY_LOAD, *HEAVY_SYSTEMS.values()])
+
+
+def ordinary_calls(figures: Figures) -> str:
+    """flowctl beside Celery and Dramatiq, with calls that take time."""
+    rows = [
+        _row(figures, "ordinary", quantity, ORDINARY_SYSTEMS) for quantity in ORDINARY_QUANTITIES
+    ]
+    titles = (ORDINARY_COLUMNS[name] for name in ORDINARY_SYSTEMS)
+    return markdown_table(list(filter(None, rows)), ["", *titles])
 
 
 def _rows_of_load(

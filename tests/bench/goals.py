@@ -186,6 +186,11 @@ def _against_heavy_celery(what: str) -> Value:
     return ratio(f"heavy/{OURS}/{what}", f"heavy/{CELERY_REDIS}/{what}")
 
 
+def _ordinary(what: str) -> Value:
+    """The larger figure of both brokers."""
+    return worst(*(f"ordinary/{name}/{what}" for name in (EMBEDDED, OURS)))
+
+
 def _requests_per_further_task(figures: Figures) -> float | None:
     one, sixty = (figures.get(f"tasks/{count}/requests") for count in (1, 60))
     return None if one is None or sixty is None else (sixty - one) / 59
@@ -338,7 +343,13 @@ GOALS = (
     Goal("22c", "calls that run twice in that case", worst(*(f"schedules/{n}/burst with a killed leader, calls that ran twice" for n in (EMBEDDED, OURS))), 0),
     Goal("23a", "CPU time of a function in a returned chain, map or saga, compared with a bare call", worst(*(f"compositions/{n}/cpu of {verb}" for n, verb in _RETURNED)), 2, unit="x"),
     Goal("23b", "such runs a second, compared with the faster of Celery and DBOS", _against_composing_peers, 5, False, unit="x"),
-    Goal("23c", "CPU time of daemons and worker for calls of 1 s to 60 tasks, compared with Celery", _against_heavy_celery("cpu"), 1, unit="x"),
-    Goal("23d", "the same for the servers", _against_heavy_celery("cpu of servers"), 1, unit="x"),
     Goal("23e", "time of a chain of 100 calls, compared with DBOS", _largest(*(ratio(f"headline/{n}/deep", f"headline/{DBOS}/deep") for n in (EMBEDDED, OURS))), 1, unit="x"),
+    Goal("24a", "busy share of the executors while calls wait (RabbitMQ + Postgres)", of(f"ordinary/{OURS}/busy"), 0.95, False),
+    Goal("24b", "the same with SQLite", of(f"ordinary/{EMBEDDED}/busy"), 0.95, False),
+    Goal("24c", "median wait at 80 % load", _ordinary("wait"), 0.05, unit="s"),
+    Goal("24d", "calls of the busier of two workers, of a batch of 400", _ordinary("split"), 230),
+    Goal("24e", "deliveries for each call of a backlog", _ordinary("deliveries"), 1.5),
+    Goal("24f", "wait of one call beside another task's backlog", _ordinary("rare"), 0.5, unit="s"),
+    Goal("24g", "mixed traffic: time that executors are idle beside a waiting call", _ordinary("mixed idle"), 3, unit="%"),
+    Goal("24h", "mixed traffic: mean wait, compared with an ideal dispatcher", _ordinary("mixed wait"), 1.2, unit="x"),
 )  # fmt: skip

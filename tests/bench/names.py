@@ -9,6 +9,7 @@ CAREFUL_CELERY = "Celery, results in Postgres, prefetch 1"
 CELERY_REDIS = "Celery, results in Redis"
 DRAMATIQ = "Dramatiq, results in Redis, 8 threads"
 BARE_DRAMATIQ = "Dramatiq, no results, 8 threads"
+DRAMATIQ_PROCESSES = "Dramatiq, results in Redis, 1 thread"
 DBOS = "DBOS, Postgres"
 TASKIQ = "taskiq, results in Redis"
 HUEY = "Huey, Redis"
@@ -24,6 +25,7 @@ WAITING_PEERS = {
     "dbos": "DBOS, coroutines, Postgres",
 }
 """By program."""
+ORDINARY_SYSTEMS = (OURS, EMBEDDED, CELERY_REDIS, DRAMATIQ_PROCESSES)
 
 _FLOWCTL = "queue, result and outputs on disk before a message is acknowledged; one result per call"
 _CELERY = "quorum queue, confirms, late acknowledgement"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 PARTS_OF_TABLE = {
-    "main": ("headline", "compositions", "heavy"),
+    "main": ("headline", "compositions", "heavy", "ordinary"),
     "spread": ("headline",),
     "servers": ("headline",),
     "further": ("race",),

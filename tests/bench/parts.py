@@ -45,6 +45,7 @@ from tests.bench import (
 from tests.bench.figures import Notes
 from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
+from tests.bench.ordinary import scenarios
 from tests.bench.race import course, headline
 
 
@@ -83,6 +84,12 @@ PARTS = {
         method=compositions.METHOD,
     ),
     "heavy": Part(heavy.measure, "Django and pandas with 60 tasks, beside Celery"),
+    "ordinary": Part(
+        scenarios.measure,
+        "calls that take time, beside Celery and Dramatiq",
+        limit=3600.0,
+        method=scenarios.METHOD,
+    ),
     "tasks": Part(tasks.measure, "an app with many tasks"),
     "startup": Part(startup.measure, "commands; from `up` to the first result"),
     "idle": Part(idle.measure, "what it costs when nothing happens"),

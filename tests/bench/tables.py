@@ -86,6 +86,7 @@ def _complete_tables(record: dict[str, Any]) -> dict[str, str]:
         "spread": comparison.headline(figures),
         "compositions": comparison.returned_compositions(figures),
         "heavy": comparison.heavy_application(figures),
+        "ordinary": comparison.ordinary_calls(figures),
         "tasks": tasks(figures),
         "servers": comparison.server_limits(figures),
         "further": comparison.further_systems(figures),
