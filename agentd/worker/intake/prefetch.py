@@ -98,11 +98,11 @@ def decide(load: Load, recent: RecentEnds, before: Holding) -> Holding:
     youngest = now - max(load.started) if is_full else 0.0
     is_stuck = youngest > (LONG if load.shared_mean is None else SHARED_LONG)
 
-    spare = 0 if is_stuck else _spare_calls(load, mean, recent.count)
+    spare = 0 if is_stuck else _spare_calls(load, mean, recent.count, before.spare)
     if abs(spare - before.spare) <= before.spare // _TOLERATED:
         spare = before.spare
 
-    # The gap between the two limits keeps a steady load from changing back and forth.
+    # Here and in `_spare_calls`, two limits keep a steady load from changing back and forth.
     is_short = spare > (2 if before.singly else 1) * slots
     is_surplus = is_full and load.waiting > 2 * spare and now - load.waiting_since >= PATIENCE
     taken_ahead = slots * int(TAKEN_SECONDS / mean)
@@ -117,10 +117,11 @@ def decide(load: Load, recent: RecentEnds, before: Holding) -> Holding:
     )
 
 
-def _spare_calls(load: Load, mean: float, ended: int) -> int:
+def _spare_calls(load: Load, mean: float, ended: int, before: int) -> int:
     """Return the spare calls if `ended` recent calls took `mean` seconds each."""
     slots = load.slots
-    spare = max(int(slots * seconds_to_hold(mean) / mean), int(mean < LONG))
+    has_one = mean < (1.5 * LONG if before else LONG)
+    spare = max(int(slots * seconds_to_hold(mean) / mean), int(has_one))
     spare = min(spare, _GROWTH * ended if ended >= MEASURED else 1, max(0, MAX_PREFETCH - slots))
 
     if load.shared_mean is not None and load.shared_mean < SHARED_LONG:

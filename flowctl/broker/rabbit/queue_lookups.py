@@ -95,6 +95,8 @@ class QueueLookups:
             return
 
         while self._due and self._running < _AT_ONCE:
+            if self._running and self._connection.is_short_of_channels:
+                break
             self._running += 1
             self._due.popleft()()
         if not self._sought:

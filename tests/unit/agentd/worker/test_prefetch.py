@@ -178,7 +178,7 @@ def test_nothing_is_held_without_executors() -> None:
     [
         (0.0, 0, 0, True),
         (2.0, 4, 0, True),
-        (0.1, 16, 2, True),
+        (0.099, 16, 2, True),
         (0.0, 3, 1, True),
         (0.001, 1600, 780, False),
     ],

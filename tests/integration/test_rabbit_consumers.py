@@ -1,0 +1,353 @@
+"""How a subscription uses the consumers of RabbitMQ. Each test checks the invariant on the wire."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
+from random import Random
+from typing import Any
+
+import pytest
+from pika.channel import Channel
+from pika.frame import decode_frame
+from pika.spec import Basic
+
+from flowctl.broker.base import Delivery, QueueSpec, Subscription
+from flowctl.broker.rabbit.amqp.wire import Connection
+from flowctl.broker.rabbit.broker import RabbitBroker
+from flowctl.model.ids import new_id
+from tests.inbox import Inbox, consume_into_inbox, depth, publish, until, until_ready
+
+
+class Wire:
+    """Follows the frames of all consumers, without the bookkeeping of flowctl."""
+
+    def __init__(self) -> None:
+        self.requests = Counter[str]()
+        self.committed: set[str] = set()
+        """The IDs of the messages that a test has acknowledged."""
+        self.violations: list[str] = []
+        self._qos: dict[Any, int] = {}
+        self._prefetch: dict[str, int] = {}
+        self._unacked: dict[Any, dict[int, tuple[str, str]]] = defaultdict(dict)
+        """By channel and delivery number: the consumer and the ID of the message."""
+
+    def opened(self, channel: Any) -> None:
+        self._unacked.pop(channel, None)
+
+    def received(self, channel: Any, delivered: Any) -> None:
+        message_id = delivered.properties["message_id"]
+        self._unacked[channel][delivered.number] = delivered.consumer, message_id
+
+    def sent(self, channel: Any, method: Any) -> None:
+        self.requests[method.NAME] += 1
+        unacked = self._unacked[channel]
+
+        if isinstance(method, Basic.Qos):
+            self._qos[channel] = method.prefetch_count
+        elif isinstance(method, Basic.Consume):
+            self._prefetch[method.consumer_tag] = self._qos[channel]
+        elif isinstance(method, Basic.Ack):
+            first = 0 if method.multiple else method.delivery_tag
+            for number in [n for n in unacked if first <= n <= method.delivery_tag]:
+                if unacked.pop(number)[1] not in self.committed:
+                    self.violations.append("acknowledged a call that is not committed")
+        elif isinstance(method, Basic.Cancel):
+            held = [id_ for consumer, id_ in unacked.values() if consumer == method.consumer_tag]
+            if len(held) < self._prefetch[method.consumer_tag]:
+                self.violations.append("cancelled a consumer with credit")
+            if not self.committed.issuperset(held):
+                self.violations.append("cancelled a consumer with a call that is not committed")
+
+    def commit(self, subscription: Subscription, deliveries: Sequence[Delivery]) -> None:
+        self.committed |= {delivery.message.id for delivery in deliveries}
+        subscription.ack([delivery.tag for delivery in deliveries])
+
+
+@pytest.fixture(autouse=True)
+def wire(monkeypatch: pytest.MonkeyPatch) -> Iterator[Wire]:
+    wire = Wire()
+    emit, read, cancel = Connection.emit, Connection.read, Channel.basic_cancel
+
+    def consumes(connection: Connection) -> bool:
+        return connection.params.client_properties["connection_name"].endswith(" consume")
+
+    def watched_emit(connection: Connection, frames: bytes) -> None:
+        rest = frames if consumes(connection) else b""
+        while rest:
+            size, frame = decode_frame(rest)
+            wire.sent((connection, frame.channel_number), frame.method)
+            rest = rest[size:]
+        emit(connection, frames)
+
+    def watched_read(connection: Connection, channel: Any, reader: Any, *others: Any) -> None:
+        def on_content(delivered: Any) -> None:
+            wire.received((connection, channel.channel_number), delivered)
+            reader(delivered)
+
+        wire.opened((connection, channel.channel_number))
+        read(connection, channel, on_content if consumes(connection) else reader, *others)
+
+    def watched_cancel(channel: Channel, *arguments: Any, **options: Any) -> None:
+        if consumes(channel.connection):
+            wire.violations.append("pika cancelled a consumer")
+        cancel(channel, *arguments, **options)
+
+    monkeypatch.setattr(Connection, "emit", watched_emit)
+    monkeypatch.setattr(Connection, "read", watched_read)
+    monkeypatch.setattr(Channel, "basic_cancel", watched_cancel)
+    yield wire
+    assert not wire.violations
+
+
+@pytest.fixture(scope="module")
+def sender(rabbit_url: str) -> Iterator[RabbitBroker]:
+    with closing(RabbitBroker(rabbit_url, name="sender")) as opened:
+        yield opened
+
+
+@pytest.fixture(scope="module")
+def declared(sender: RabbitBroker) -> list[str]:
+    names = [f"test.{new_id()}" for _ in range(30)]
+    sender.declare(QueueSpec(name=name) for name in names)
+    return names
+
+
+@pytest.fixture
+def queues(sender: RabbitBroker, declared: list[str]) -> list[str]:
+    until(lambda: consumers(sender, declared) == 0)
+    for name in declared:
+        sender.purge(name)
+    return declared
+
+
+@pytest.fixture
+def broker(rabbit_url: str, wire: Wire) -> Iterator[RabbitBroker]:
+    with closing(RabbitBroker(rabbit_url, name="worker")) as opened:
+        yield opened
+
+
+def consumers(broker: RabbitBroker, queues: list[str]) -> int:
+    return sum(found.consumers for found in broker.depth(queues).values())
+
+
+def ready(broker: RabbitBroker, queues: list[str]) -> int:
+    return sum(found.ready for found in broker.depth(queues).values())
+
+
+@contextmanager
+def fetch_singly(broker: RabbitBroker, queues: list[str], slots: int) -> Iterator[Inbox]:
+    with consume_into_inbox(broker, *queues, prefetch=0) as inbox:
+        inbox.subscription.window(slots, is_busy=True, singly=True)
+        yield inbox
+
+
+def test_a_steady_task_costs_only_acknowledgements(
+    broker: RabbitBroker, queues: list[str], wire: Wire
+) -> None:
+    with fetch_singly(broker, queues, slots=1) as inbox:
+        until(lambda: consumers(broker, queues) == len(queues))
+        wire.requests.clear()
+
+        publish(broker, queues[3], 4)
+        for number in range(1, 4):
+            wire.commit(inbox.subscription, inbox.wait(number)[-1:])
+        inbox.wait(4)
+
+        assert wire.requests == {"Basic.Ack": 3}
+
+
+def test_a_pause_ends_all_consumers_but_that_of_a_running_call(
+    broker: RabbitBroker, queues: list[str], wire: Wire
+) -> None:
+    publish(broker, queues[0], 3)
+    with fetch_singly(broker, queues, slots=1) as inbox:
+        running = inbox.wait(1)
+        inbox.subscription.window(0)
+        until(lambda: consumers(broker, queues) == 1)
+
+        wire.commit(inbox.subscription, running)
+        until(lambda: consumers(broker, queues) == 0)
+
+    with consume_into_inbox(broker, queues[0]) as later:
+        assert [delivery.redelivered for delivery in later.wait(2)] == [False, False]
+
+
+def test_a_busy_worker_leaves_new_messages_to_others(
+    broker: RabbitBroker, queues: list[str]
+) -> None:
+    with fetch_singly(broker, queues, slots=1) as busy:
+        publish(broker, queues[0], 1, start=7)
+        busy.wait(1)
+        until(lambda: consumers(broker, queues) == len(queues))
+
+        bodies = publish(broker, queues[5], 3)
+        until(lambda: depth(broker, queues[5]).consumers == 0)
+        until_ready(broker, queues[5], 3)
+
+        with consume_into_inbox(broker, queues[5]) as free:
+            assert max(delivery.deliveries for delivery in free.wait(3)) == 1
+        assert (free.bodies(), busy.bodies()) == (bodies, ["7"])
+
+
+def test_a_call_that_was_fetched_singly_returns_beside_a_running_one(
+    broker: RabbitBroker, queues: list[str]
+) -> None:
+    publish(broker, queues[0], 2)
+    with fetch_singly(broker, queues[:1], slots=2) as inbox:
+        _, waiting = inbox.wait(2)
+        inbox.subscription.window(1, is_busy=True, singly=True)
+        inbox.subscription.nack([waiting.tag])
+        until_ready(broker, queues[0], 1)
+
+    with consume_into_inbox(broker, queues[0]) as later:
+        assert [delivery.deliveries for delivery in later.wait(2)] == [1, 1]
+
+
+def test_calls_in_bulk_return_once_the_running_one_is_settled(
+    broker: RabbitBroker, queues: list[str], wire: Wire
+) -> None:
+    bodies = publish(broker, queues[0], 50)
+    with consume_into_inbox(broker, queues[0], prefetch=50) as inbox:
+        blocking: list[Any] = []
+        inbox.subscription.on_blocking = blocking.append
+        running, *waiting = inbox.wait(50)
+
+        inbox.subscription.window(0, is_busy=True)
+        inbox.subscription.nack([delivery.tag for delivery in waiting])
+        until(lambda: blocking)
+        assert (blocking[0], depth(broker, queues[0]).ready) == ([running.tag], 0)
+        assert inbox.subscription.flush() == {queues[0]}
+
+        wire.commit(inbox.subscription, [running])
+        until_ready(broker, queues[0], 49)
+
+    assert [message.body.decode() for message in broker.peek(queues[0])] == bodies[1:]
+
+
+def test_a_close_after_many_scattered_acknowledgements_loses_none(
+    broker: RabbitBroker, queues: list[str], wire: Wire
+) -> None:
+    publish(broker, queues[0], 1500)
+    with consume_into_inbox(broker, queues[0], prefetch=1500) as inbox:
+        wire.commit(inbox.subscription, inbox.wait(1500)[1::2])
+
+    until(lambda: consumers(broker, queues[:1]) == 0)
+    assert depth(broker, queues[0]).ready == 750
+
+
+def test_queues_with_a_backlog_take_turns_between_long_calls(
+    broker: RabbitBroker, queues: list[str], wire: Wire
+) -> None:
+    filled = queues[:3]
+    for queue in filled:
+        publish(broker, queue, 5)
+
+    with fetch_singly(broker, queues, slots=1) as inbox:
+        for number in range(1, 16):
+            running = inbox.wait(number)[-1:]
+            until(lambda number=number: ready(broker, filled) == 15 - number)
+            wire.commit(inbox.subscription, running)
+
+    turns = [delivery.queue for delivery in inbox.all]
+    assert all(set(turns[first : first + 3]) == set(filled) for first in range(0, 15, 3))
+    assert sum(delivery.deliveries for delivery in inbox.all) == 2
+
+
+@pytest.mark.parametrize("singly", [True, False])
+def test_a_long_call_leaves_all_other_places_to_a_backlog(
+    broker: RabbitBroker, queues: list[str], singly: bool
+) -> None:
+    with consume_into_inbox(broker, *queues, prefetch=0) as inbox:
+        inbox.subscription.window(8, is_busy=True, singly=singly)
+        publish(broker, queues[0], 1)
+        inbox.wait(1)
+
+        publish(broker, queues[1], 20)
+        inbox.wait(8)
+        until_ready(broker, queues[1], 13)
+
+
+def test_an_idle_consumer_shrinks_with_the_prefetch(
+    broker: RabbitBroker, queues: list[str], wire: Wire
+) -> None:
+    with consume_into_inbox(broker, queues[0], prefetch=500) as inbox:
+        until(lambda: consumers(broker, queues[:1]) == 1)
+        inbox.subscription.window(1, is_busy=True, singly=True)
+        inbox.subscription.flush()
+
+        publish(broker, queues[0], 20)
+        for number in range(1, 21):
+            wire.commit(inbox.subscription, inbox.wait(number)[-1:])
+
+    assert not any(delivery.redelivered for delivery in inbox.all)
+
+
+def test_queues_share_channels_if_the_server_allows_few(
+    rabbit_url: str, queues: list[str], wire: Wire
+) -> None:
+    with (
+        closing(RabbitBroker(f"{rabbit_url}?channel_max=24")) as broker,
+        fetch_singly(broker, queues, slots=len(queues)) as inbox,
+    ):
+        until(lambda: consumers(broker, queues) == len(queues))
+        for queue in queues:
+            publish(broker, queue, 2)
+
+        wire.commit(inbox.subscription, inbox.wait(len(queues)))
+        inbox.wait(2 * len(queues))
+        assert not inbox.states
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_each_message_is_committed_once_whatever_the_receiver_does(
+    broker: RabbitBroker, queues: list[str], wire: Wire, seed: int
+) -> None:
+    chance = Random(seed)
+    used = queues[:4]
+    sent = 0
+    seen = 0
+    held: list[Delivery] = []
+
+    def receive() -> None:
+        nonlocal seen
+        subscription.flush()
+        arrived = inbox.all[seen:]
+        seen += len(arrived)
+        assert not wire.committed.intersection(delivery.message.id for delivery in arrived)
+        held.extend(arrived)
+
+    def take_some() -> list[Delivery]:
+        chance.shuffle(held)
+        return [held.pop() for _ in range(chance.randint(0, len(held)))]
+
+    def commits_the_rest() -> bool:
+        receive()
+        wire.commit(subscription, [held.pop() for _ in range(len(held))])
+        return len(wire.committed) == sent
+
+    with consume_into_inbox(broker, *used, prefetch=0) as inbox:
+        subscription = inbox.subscription
+        for step in chance.choices("pwandr", (5, 3, 6, 1, 1, 2), k=200):
+            if step == "p":
+                sent += len(publish(broker, chance.choice(used), chance.choice((1, 2, 20))))
+            elif step == "w":
+                size, is_busy = chance.choice((0, 1, 4, 40)), chance.random() < 0.7
+                subscription.window(size, is_busy=is_busy, singly=size < 40)
+            elif step == "a":
+                wire.commit(subscription, take_some())
+            elif step == "n":
+                subscription.nack([delivery.tag for delivery in take_some()])
+            else:
+                (subscription.drop if step == "d" else subscription.add)([chance.choice(used)])
+            receive()
+
+        subscription.add(used)
+        subscription.window(100)
+        until(commits_the_rest)
+
+    until(lambda: consumers(broker, used) == 0)
+    assert (ready(broker, used), inbox.states) == (0, [])
+    assert wire.requests["Basic.Cancel"]
+    assert wire.requests["Basic.Get"]
