@@ -18,7 +18,7 @@ import pytest
 from agentd.supervisor.worker_processes import WorkerProcesses
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.intake import handover
-from agentd.worker.intake.consumer import CALLS, Consumer
+from agentd.worker.intake.consumer import CALLS, Consumer, Windows
 from flowctl.base.config.settings import load
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import StateUnavailable
@@ -84,7 +84,7 @@ def test_a_worker_without_the_database_returns_messages_only_while_a_scheduler_l
     broker, queue, received = control.broker, f"test.{new_id()[:10]}", SimpleQueue()
     broker.declare([QueueSpec(name=queue)])
     consumer = Consumer(broker, "cut off", control.clock, received.put, lambda *_: None)
-    consumer.set_prefetch({CALLS: 1})
+    consumer.set_prefetch(Windows({CALLS: 1}))
     consumer.consume({queue: CALLS})
     publish(broker, queue, 1)
     (delivery,) = received.get(timeout=180)
@@ -92,7 +92,7 @@ def test_a_worker_without_the_database_returns_messages_only_while_a_scheduler_l
     call = ActiveCall([delivery.tag], delivery.message, route, control.clock.now())
     with closing(handover.Handover(control, consumer, [call])) as watch, closing(consumer):
         assert not watch.check()
-        consumer.set_prefetch({CALLS: 0})
+        consumer.set_prefetch(Windows({CALLS: 0}))
         terms = [1]
         sign = LeaderSign(control, lambda: terms[-1])
         sign.update()

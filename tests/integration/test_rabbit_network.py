@@ -61,8 +61,8 @@ def test_dropped_connection_recovers_and_messages_are_redelivered(
         # Void tags must not touch the new deliveries, which bear the same numbers.
         inbox.subscription.ack([one.tag for one in old])
         inbox.subscription.nack([inbox.all[9].tag])
-        inbox.wait(11)
-        inbox.subscription.ack([one.tag for one in inbox.all[5:]])
+        inbox.subscription.ack([one.tag for one in inbox.all[5:9]])
+        inbox.subscription.ack([inbox.wait(11)[10].tag])
     until(lambda: broker.depth([queue])[queue].ready == 0)
     assert all(one.redelivered for one in inbox.all[5:])
 

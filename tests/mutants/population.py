@@ -21,6 +21,7 @@ SUBJECTS = {
         "agentd/worker/call/active_call.py",
         "agentd/worker/intake/admission.py",
         "agentd/worker/intake/batching.py",
+        "agentd/worker/intake/pace.py",
         "agentd/worker/intake/prefetch.py",
         "agentd/worker/intake/priorities.py",
         "agentd/worker/intake/returned_line.py",

@@ -20,7 +20,7 @@ from msgspec import structs
 from flowctl.broker.base import Depth, QueuePosition
 from flowctl.broker.embedded import file, reader, rows, sessions
 from flowctl.broker.embedded.broker import EmbeddedBroker
-from flowctl.broker.embedded.consumers import Consumers
+from flowctl.broker.embedded.consumers import Consumers, EmbeddedSubscription, Tag
 from flowctl.broker.embedded.delivery_thread import _read
 from flowctl.broker.embedded.offer_receiver import OfferReceiver
 from flowctl.broker.embedded.rows import Transaction
@@ -183,6 +183,17 @@ class _Writer:
         self.reserve_messages(transaction)
 
 
+class _BlockingConsumers(Consumers):
+    """As on RabbitMQ, a return asks the worker to settle its other deliveries."""
+
+    def end(
+        self, subscription: EmbeddedSubscription, tags: Sequence[Tag], *, is_acknowledged: bool
+    ) -> None:
+        super().end(subscription, tags, is_acknowledged=is_acknowledged)
+        if not is_acknowledged and subscription.unacked and subscription.on_blocking:
+            subscription.on_blocking([(self.generation, number) for number in subscription.unacked])
+
+
 class _Delivery:
     """Replaces `DeliveryThread`."""
 
@@ -190,7 +201,8 @@ class _Delivery:
         self._shared = shared
         self._is_notified = False
         offers = OfferReceiver(writer, shared.threads.clock)
-        self.consumers = Consumers(writer, offers, lambda: self._thread.wake())
+        kind = _BlockingConsumers if shared.hides_deliveries else Consumers
+        self.consumers = kind(writer, offers, lambda: self._thread.wake())
         self.consumers.wait_for_delivery = self._deliver
         if process:
             self._thread = shared.threads.start(process, self._deliver)
