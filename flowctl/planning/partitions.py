@@ -8,7 +8,9 @@ both. Times are microseconds.
 from __future__ import annotations
 
 from typing import NamedTuple
+from zlib import crc32
 
+from flowctl.model.networks.flow import SocketSpec
 from flowctl.model.networks.limits import Debounce, PartitionLimit
 
 SECOND = 1_000_000
@@ -19,6 +21,8 @@ CATCH_UP = SECOND // 10
 """
 TURN = 2
 """The distance between two turns of a partition; a new partition gets the number between."""
+PLACE_TURNS = 2**40
+"""The length of a range of `place_turns`; all turns for an executor are below the first range."""
 _INSIDE = "\x1f"
 """Separates the name of an inner partition from its canvas."""
 _ONE_PLACE = PartitionLimit(concurrency=1)
@@ -105,6 +109,25 @@ def entry_turn(served: int, first: int) -> int:
     (8, 9, 1)
     """
     return max(served + 1, first - 1) if served else first or 1
+
+
+def has_place_turns(spec: SocketSpec) -> bool:
+    """Return whether the partitions of `fair` take turns for the places of the limit."""
+    limit = spec.limit
+    if not (limit and spec.fair) or spec.fair.by == limit.by:
+        return False
+    # Users rely on the order of a field's calls that run one at a time.
+    return not (limit.by and limit.concurrency == 1)
+
+
+def place_turns(partition: str) -> range:
+    """Return the turns of the calls that wait for a place in this partition of a limit.
+
+    The indexes of turns lack the partition, so each partition has a separate range in them. If two
+    partitions share a range, which is rare, their queries only read more entries.
+    """
+    start = (crc32(partition.encode()) % 2**22 + 1) * PLACE_TURNS
+    return range(start, start + PLACE_TURNS)
 
 
 def debounce_end(debounce: Debounce | None, first: int, last: int) -> int:

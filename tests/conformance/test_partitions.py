@@ -22,6 +22,7 @@ from flowctl.model.networks.flow import NetworkSpec, SocketSpec
 from flowctl.model.networks.limits import Debounce, Fairness, PartitionLimit, Rate
 from flowctl.model.states import CallStatus, Desired
 from flowctl.planning.unrun_calls import Destination, UnrunCall
+from flowctl.state.db.database import Mode
 from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.store import Store, open_store
 from tests import stores
@@ -33,7 +34,10 @@ ONE = PartitionLimit(by="key", concurrency=1)
 
 
 class Line:
-    """A socket as its workers use it. The partition of the call `a1` is `a`."""
+    """A socket as its workers use it.
+
+    The partition of the call `a1` is `a`. That of `x.a1` is `x` for the limit, and `a` for `fair`.
+    """
 
     def __init__(self, store: Store, socket: str = SOCKET, **keys: object) -> None:
         self.store, self.socket, self.partitions = store, socket, store.traffic.partitions
@@ -52,13 +56,15 @@ class Line:
 
     def held(self, name: str, options: SendOptions = DEFAULT_OPTIONS) -> HeldCall:
         spec, key = self.spec, name.rstrip("0123456789")
+        limited, _, fair = key.partition(".")
+        limited = "" if spec.limit and not spec.limit.by else limited
         reason = HoldReason.LIMIT if spec.limit else HoldReason.FAIR
         message = Message.first(CallId(name), Value(b"1"), options, sent_at=self.now)
         return HeldCall(
             message=message, socket=self.socket,
             queue=self.socket, reason=HoldReason.DEBOUNCE if spec.debounce else reason, since=self.now,
             due_at=self.now + timedelta(seconds=spec.debounce.wait) if spec.debounce else message.expires,
-            partition=key, limit_name=spec.limit_name(self.socket), limit_partition=key, fair_partition=key,
+            partition=key, limit_name=spec.limit_name(self.socket), limit_partition=limited, fair_partition=fair or key,
         )  # fmt: skip
 
     def take(self, most: int = 100, *, after: float = 0.0, lease: str = "w") -> str:
@@ -142,6 +148,121 @@ def test_a_new_partition_goes_next_and_then_takes_turns(
     line.send("b1 b2")
     line.end("a3")
     assert line.run(5) == "b1 a4 b2 a5 a6"
+
+
+def fair_line(store: Store, socket: str = SOCKET, **limit: object) -> Line:
+    return Line(store, socket, fair=Fairness(by="customer"), limit=PartitionLimit(**limit))  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize(
+    ("concurrency", "order"),
+    [(1, "a3 a4 b1 a5 b2 a6 a7"), (2, "a3 b1 a4 b2 a5 a6 a7"), (9, "a3 b1 a4 b2 a5 a6 a7")],
+)
+def test_partitions_take_turns_under_a_limit_for_the_whole_task(
+    store: Store, concurrency: int, order: str
+) -> None:
+    line = fair_line(store, concurrency=concurrency)
+    line.send(many("a", range(1, 30)))
+    assert line.run(2) == "a1 a2"
+
+    line.send("b1 b2")
+    assert line.run(7) == order
+
+
+def test_partitions_take_turns_under_a_rate(store: Store) -> None:
+    line = fair_line(store, rate=Rate(calls=1, per=10))
+    line.send(many("a", range(1, 30)))
+    assert line.run(1) == "a1"
+
+    line.send("b1 b2")
+    assert [line.take(after=10) for _ in range(6)] == ["a2", "b1", "a3", "b2", "a4", "a5"]
+
+
+def test_each_partition_of_a_limit_has_its_own_rounds(store: Store) -> None:
+    line = fair_line(store, by="key", rate=Rate(calls=1, per=10))
+    line.send(many("x.a", range(1, 30)) + " " + many("y.b", range(1, 30)))
+    assert line.take() == "x.a1 y.b1"
+
+    line.send("x.b1 y.a1")
+    started = [set(line.take(after=10).split()) for _ in range(3)]
+    assert started == [{"x.a2", "y.b2"}, {"x.b1", "y.a1"}, {"x.a3", "y.b3"}]
+
+
+def test_fair_keeps_the_order_of_a_field_whose_calls_run_one_at_a_time(store: Store) -> None:
+    line = fair_line(store, by="key", concurrency=1)
+    line.send("x.a1 x.a2 x.a3 x.a4 x.b1")
+    assert line.run(5) == "x.a1 x.a2 x.a3 x.a4 x.b1"
+
+
+def test_partitions_take_turns_over_the_sockets_that_share_a_limit(store: Store) -> None:
+    one = fair_line(store, concurrency=1, name="crm")
+    other = fair_line(store, "shop.q.push", concurrency=1, name="crm")
+    one.send(many("a", range(1, 30)))
+    assert one.run(4) == "a1 a2 a3 a4"
+
+    other.send("b1 b2")
+    assert (one.run(2), other.run(1), one.run(1), other.run(1)) == ("a5 a6", "b1", "a7", "b2")
+
+
+def test_a_stream_of_new_partitions_starves_no_other_under_a_limit(store: Store) -> None:
+    line = fair_line(store, concurrency=1)
+    line.send(many("a", range(1, 30)))
+    started = []
+    for key in "bcdefghijk":
+        line.send(f"{key}1")
+        started.append(line.run(1))
+    assert {"a1", "a2", "a3", "a4"} <= set(started)
+
+
+def test_an_overtaken_call_stays_first_of_the_calls_that_take_turns(store: Store) -> None:
+    line = fair_line(store, concurrency=1)
+    line.send("a1 a2 a3 a4 a5 b1 b2")
+    assert line.run(2) == "a1 a2"
+
+    line.send("c1", priority="high")  # takes the place of b1
+    line.send("d1 d2")
+    assert line.run(8) == "c1 b1 a3 b2 d1 a4 d2 a5"
+
+
+def test_a_retry_stays_first_of_the_calls_that_take_turns(store: Store) -> None:
+    line = fair_line(store, concurrency=1, rate=Rate(calls=1, per=10))
+    line.send("a1 a2 a3 b1 b2")
+    assert (line.run(1), line.take(after=10)) == ("a1", "a2")
+    line.end("a2")
+    assert line.take(after=10) == "b1"
+
+    line.end("b1", CallStatus.RETRYING)
+    assert (line.take(after=10), line.take(after=60)) == ("", "b1")
+
+
+def test_debounced_calls_take_turns_under_a_limit(store: Store) -> None:
+    line = fair_line(store, concurrency=1)
+    line.spec = structs.replace(line.spec, debounce=Debounce(by="key", wait=5))
+    line.send("w.a1 x.a2 y.a3 z.b1")
+    assert line.take(after=5) == "w.a1"
+
+    line.end("w.a1")
+    assert line.run(3) == "z.b1 x.a2 y.a3"
+
+
+@pytest.mark.slow
+def test_turns_for_a_place_read_no_backlog(tmp_path: Path) -> None:
+    def steps(backlog: int) -> int:
+        """Return the work of SQLite for some calls, in hundreds of instructions."""
+        with closing(open_store(f"sqlite:///{tmp_path}/{backlog}.db")) as store:
+            stores.migrate(store)
+            line = fair_line(store, by="key", concurrency=2)
+            line.send(" ".join(many(key, range(backlog)) for key in ("x.a", "x.b", "y.a")))
+
+            counted: list[None] = []
+            database = line.partitions.database
+            connection = database.run(lambda: database.cursor().connection, Mode.READ)
+            connection.set_progress_handler(lambda: counted.append(None), 100)
+            line.send("x.c1 y.b1 y.b2 z.a1 z.a2 z.a3")
+            line.run(12)
+            return len(counted)
+
+    assert 0 < steps(2000) < 1.2 * steps(20)
 
 
 def test_a_stream_of_new_partitions_starves_no_other(store: Store) -> None:

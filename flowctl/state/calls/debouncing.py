@@ -28,11 +28,11 @@ from flowctl.model.calls.tickets import Tickets
 from flowctl.model.networks.collectors import Collectors
 from flowctl.model.networks.flow import SocketSpec
 from flowctl.model.states import CallStatus
-from flowctl.planning.partitions import debounce_end
+from flowctl.planning.partitions import debounce_end, has_place_turns
 from flowctl.state.calls.commit import write_commit
 from flowctl.state.calls.held_calls import seq_in
 from flowctl.state.calls.join_values import find_answered
-from flowctl.state.calls.places import make_ready, next_turns, set_numbers
+from flowctl.state.calls.places import make_ready, next_place_turns, next_turns, set_numbers
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros, moment
@@ -84,7 +84,7 @@ def continue_due(
     winners = _winners(database, ended)
     limited = [call for call in winners if call.limit_name]
     _await_executors(database, [call for call in winners if not call.limit_name])
-    _await_places(database, limited)
+    _await_places(database, sockets, limited)
     _supersede_others(database, winners)
     superseded = _record_superseded(database, due, now)
     return superseded, {(call.socket, call.limit_name, call.limit_partition) for call in limited}
@@ -116,11 +116,24 @@ def _await_executors(database: Database, calls: Sequence[_Candidate]) -> None:
     make_ready(database, [(call.seq, turn, 0) for call, turn in zip(calls, turns, strict=True)])
 
 
-def _await_places(database: Database, calls: Sequence[_Candidate]) -> None:
-    if calls:
-        waits = "reason = 'limit', partition = limit_partition, due_at = NULL"
-        selected = seq_in(database, [call.seq for call in calls])
-        database.execute(f"UPDATE held_call SET {waits} WHERE {selected}")
+def _await_places(
+    database: Database, sockets: Mapping[QueueName, SocketSpec], calls: Sequence[_Candidate]
+) -> None:
+    lines = {
+        call.seq: (
+            call.limit_name,
+            call.limit_partition,
+            call.socket,
+            call.priority,
+            call.fair_partition,
+        )
+        for call in sorted(calls, key=attrgetter("seq"))
+        if has_place_turns(sockets[call.socket])
+    }
+    turns = dict(zip(lines, next_place_turns(database, list(lines.values())), strict=True))
+
+    waits = "reason = 'limit', partition = limit_partition, due_at = NULL, turn = new.column2"
+    set_numbers(database, waits, [(call.seq, turns.get(call.seq, 0)) for call in calls])
 
 
 def _supersede_others(database: Database, winners: Sequence[_Candidate]) -> None:

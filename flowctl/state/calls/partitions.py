@@ -37,7 +37,13 @@ from flowctl.model.calls.messages import LOW, Message, rank_of
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import SocketSpec
 from flowctl.model.networks.limits import PartitionLimit
-from flowctl.planning.partitions import SECOND, allowed_starts, interval, next_start
+from flowctl.planning.partitions import (
+    SECOND,
+    allowed_starts,
+    has_place_turns,
+    interval,
+    next_start,
+)
 from flowctl.state.calls import debouncing
 from flowctl.state.calls.commit import known_calls
 from flowctl.state.calls.held_calls import (
@@ -52,6 +58,7 @@ from flowctl.state.calls.places import (
     Partition,
     end_places,
     fill_places,
+    next_place_turns,
     next_turns,
     overtake,
     paused_sockets,
@@ -393,18 +400,25 @@ def _insert_calls(
             to_fill[partition] = limits[partition]
         elif partition in free:  # the call that got the place may be a repeat, which is not written
             to_fill[partition] = limits[partition]
-    _insert_with_turns(database, calls)
+    _insert_with_turns(database, sockets, calls)
     overtake(database, overtaking_ranks, now)
     fill_places(database, to_fill, active, now)
 
 
-def _insert_with_turns(database: Database, calls: Sequence[HeldCall]) -> None:
-    """Write new calls; those that wait for an executor get turns."""
-    ready = [call for call in calls if call.reason is HoldReason.FAIR]
-    lines = [(call.socket, rank_of(call.message.priority), call.fair_partition) for call in ready]
-    turns = iter(next_turns(database, lines))
-    with_turns = [(call, next(turns) if call.reason is HoldReason.FAIR else 0) for call in calls]
-    insert_held(database, with_turns)
+def _insert_with_turns(database: Database, sockets: Sockets, calls: Sequence[HeldCall]) -> None:
+    """Write new calls, with their turns for an executor or for a place."""
+    ready = {}
+    limited = {}
+    for index, call in enumerate(calls):
+        line = call.socket, rank_of(call.message.priority), call.fair_partition
+        if call.reason is HoldReason.FAIR:
+            ready[index] = line
+        elif call.reason is HoldReason.LIMIT and has_place_turns(sockets[call.socket]):
+            limited[index] = call.limit_name, call.limit_partition, *line
+
+    turns = dict(zip(ready, next_turns(database, list(ready.values())), strict=True))
+    turns.update(zip(limited, next_place_turns(database, list(limited.values())), strict=True))
+    insert_held(database, [(call, turns.get(index, 0)) for index, call in enumerate(calls)])
 
 
 def _shared_limits(sockets: Sockets) -> dict[QueueName, QueueName]:
@@ -472,7 +486,8 @@ def _end_waits(database: Database, due: Sequence[_Due], now: int) -> None:
     def assign(values: str, reasons: Collection[str], condition: str = "TRUE") -> None:
         _change_due(database, due, f"UPDATE held_call SET {values}", reasons, condition)
 
-    assign("reason = 'running', due_at = NULL, limit_name = ''", [HoldReason.LIMIT], "due_at <> 0")
+    has_expired = "reason = 'running', due_at = NULL, limit_name = '', turn = 0"
+    assign(has_expired, [HoldReason.LIMIT], "due_at <> 0")
     assign("due_at = NULL", [HoldReason.LIMIT])  # it was passed over
     # A retry stays the first of its partition, also if calls of a higher priority have arrived.
     is_behind = f"{_FIRST_WAITING_RANK} < priority"

@@ -4,6 +4,9 @@
   `limit`.
 - Calls with places wait for an executor (reason `fair`) in the order of their turns: three calls of
   A and then one of B start as A, B, A, A.
+- At a socket that `has_place_turns`, calls also wait for a place in the order of turns
+  (`place_turns`). Any call that has lost its place has the first turn of that range. All other
+  calls have the turn 0, and get places in the order of their arrival.
 - The column `priority` has the result of `rank_of`; the lowest rank starts first.
 - The calls of a paused socket or processor have no places in a limit that it shares. They are
   passed over: the first of each partition is due at the time 0, so their worker continues the
@@ -29,12 +32,14 @@ from flowctl.model.calls.messages import Outgoing
 from flowctl.model.networks.limits import PartitionLimit
 from flowctl.model.states import Desired, ProcessorStatus
 from flowctl.planning.partitions import (
+    PLACE_TURNS,
     TURN,
     Places,
     entry_turn,
     free_places,
     latest_start,
     limit_in,
+    place_turns,
 )
 from flowctl.state.calls.held_calls import IS_LAST, IS_OPEN, RUNNING, lock_held, seq_in
 from flowctl.state.calls.kept_places import keep_places
@@ -53,6 +58,8 @@ Partition = tuple[str, str]
 Limits = Mapping[Partition, PartitionLimit | None]
 Line = tuple[str, int, str]
 """The columns `socket`, `priority` and `fair_partition`: calls whose turns follow each other."""
+PlaceLine = tuple[str, str, str, int, str]
+"""A `Partition` and a `Line`: calls whose turns for a place follow each other."""
 
 
 class _Waiting(NamedTuple):
@@ -64,6 +71,7 @@ class _Waiting(NamedTuple):
     socket: str
     priority: int
     fair_partition: str
+    turn: int
 
 
 # `look_up` runs a query once for each tuple, whose values are `{0}`, `{1}` and so on.
@@ -82,12 +90,24 @@ _OVERTAKEN = (
     f"SELECT seq {_IN_PLACES} AND reason || '' = 'fair' AND priority > {{2}}"
     " AND starts = 0 AND attempt = 1 AND next_start <= {3}"
 )
+_SELECT_WAITING = f"SELECT {', '.join(_Waiting._fields)} FROM held_call"
 _WAITING_FOR_PLACE = (
-    "SELECT seq, limit_name, limit_partition, socket, priority, fair_partition FROM held_call"
-    " WHERE reason = 'limit' AND limit_name = {0} AND limit_partition = {1} AND socket > {2}"
+    f"{_SELECT_WAITING} WHERE reason = 'limit'"
+    " AND limit_name = {0} AND limit_partition = {1} AND socket > {2}"
     " ORDER BY socket, priority, seq"
 )
 """The waiting calls of the partition `{0}`, `{1}` at the sockets whose names follow `{2}`."""
+# With `|| ''`, the databases read an index of turns instead of sorting a whole partition.
+_IN_TURNS = (
+    "limit_name || '' = {0} AND limit_partition || '' = {1} AND socket = {2} AND priority = {3}"
+    " AND turn >= {4} AND turn < {5}"
+)
+_FIRST_FOR_PLACE = f"{_SELECT_WAITING} WHERE {_IN_TURNS} AND reason = 'limit' ORDER BY turn, seq"
+_LAST_FOR_PLACE = (
+    f"{_SELECT_WAITING} WHERE {_IN_TURNS} AND reason || '' = 'limit' AND fair_partition = {{6}}"
+    " AND turn > 0 ORDER BY turn DESC LIMIT 1"
+)
+_BY_TURN = attrgetter("turn", "seq")
 _BY_SOCKET = attrgetter("socket", "priority", "seq")
 _BY_RANK = attrgetter("priority", "seq")
 _IS_PAUSED = (
@@ -100,14 +120,15 @@ _IS_PAUSED = (
 _LAST_TURN = (
     "SELECT socket, priority, fair_partition, turn FROM held_call"
     " WHERE socket = {0} AND priority = {1} AND fair_partition = {2} AND turn > 0"
-    " ORDER BY turn DESC LIMIT 1"
+    f" AND turn < {PLACE_TURNS} ORDER BY turn DESC LIMIT 1"
 )
 _TURN = (
     "COALESCE((SELECT turn FROM held_call WHERE socket = {{0}} AND reason = '{}'"
-    " AND priority = {{1}} ORDER BY turn {} LIMIT 1), 0)"
+    " AND priority = {{1}} AND turn < {} ORDER BY turn {} LIMIT 1), 0)"
 )
 _PRESENT_TURNS = "SELECT {0}, {1}, " + ", ".join(
-    _TURN.format(*part) for part in (("running", "DESC"), ("ended", "DESC"), ("fair", "ASC"))
+    _TURN.format(reason, PLACE_TURNS, order)
+    for reason, order in (("running", "DESC"), ("ended", "DESC"), ("fair", "ASC"))
 )
 
 
@@ -149,9 +170,16 @@ def take_places(database: Database, rows: Sequence[int]) -> None:
 
     Their partitions must be filled afterwards.
     """
-    waits = "reason = 'limit', partition = limit_partition, due_at = NULL, turn = 0, next_start = 0"
+    waits = "reason = 'limit', partition = limit_partition, due_at = NULL, next_start = 0"
     for chunk in chunks(rows):
-        database.execute(f"UPDATE held_call SET {waits} WHERE {seq_in(database, chunk)}")
+        read = f"SELECT seq, limit_partition FROM held_call WHERE {seq_in(database, chunk)}"
+        _put_first(database, database.execute(read).fetchall(), waits)
+
+
+def _put_first(database: Database, rows: Sequence[Row], *assignments: str) -> None:
+    """Give calls the first turn for a place; `rows` have their `seq` and `limit_partition`."""
+    turns = [(seq, place_turns(partition).start) for seq, partition in rows]
+    set_numbers(database, ", ".join(["turn = new.column2", *assignments]), turns)
 
 
 def paused_sockets(database: Database, names: Collection[QueueName]) -> set[QueueName]:
@@ -220,10 +248,79 @@ def _next_calls(
     if paused:
         _pass_over(database, [call for call in others if call.socket in paused])
     chosen = []
+    sockets = {}
     for partition, calls in candidates.items():
         runnable = [call for call in calls if call.socket not in paused]
         chosen += sorted(runnable, key=_BY_RANK)[: free[partition]]
-    return sorted(chosen)
+        sockets[partition] = {call.socket for call in runnable}
+
+    in_turn = _first_in_turn(database, [call for call in chosen if call.turn], sockets)
+    return sorted([call for call in chosen if not call.turn] + in_turn)
+
+
+def _first_in_turn(
+    database: Database, oldest: Sequence[_Waiting], sockets: Mapping[Partition, Collection[str]]
+) -> list[_Waiting]:
+    """Replace each of these calls by the next in turn that has the same partition and priority."""
+    places = Counter((call.limit_name, call.limit_partition, call.priority) for call in oldest)
+    looks: dict[int, list[Row]] = {}
+    for (name, value, rank), number in places.items():
+        turns = place_turns(value)
+        looks.setdefault(number, []).extend(
+            (name, value, socket, rank, turns.start, turns.stop) for socket in sockets[name, value]
+        )
+
+    # The oldest calls stay candidates: a turn is out of range if the partition has been replaced.
+    candidates = set(oldest)
+    for number, rows in looks.items():
+        query = f"{_FIRST_FOR_PLACE} LIMIT {number}"
+        candidates.update(map(_Waiting._make, look_up(database, query, rows)))
+
+    chosen = []
+    for call in sorted(candidates, key=_BY_TURN):
+        if places[key := (call.limit_name, call.limit_partition, call.priority)]:
+            places[key] -= 1
+            chosen.append(call)
+    return chosen
+
+
+def next_place_turns(database: Database, lines: Sequence[PlaceLine]) -> list[int]:
+    """Return a turn for each call that begins to wait for a place, given the line of each.
+
+    A call follows the last one of its line. The first call of a line follows the present round of
+    its socket, or else that of the other sockets which share the limit. If the call joined that
+    round, a stream of new lines would keep the round from ending.
+    """
+    ranks = {(name, value, rank) for name, value, _, rank, _ in lines}
+    waiting = _first_waiting(database, list({(name, value) for name, value, _ in ranks}), 1)
+    # The first turn of a range belongs to no round.
+    ranges = {value: place_turns(value)[1:] for _, value, _ in ranks}
+    looks = [
+        (name, value, call.socket, rank, ranges[value].start, ranges[value].stop)
+        for name, value, rank in ranks
+        for call in waiting.get((name, value), ())
+    ]
+    rounds: dict[tuple[str, str, int], dict[str, int]] = {}
+    for _, name, value, socket, rank, _, turn in look_up(
+        database, f"{_FIRST_FOR_PLACE} LIMIT 1", looks
+    ):
+        rounds.setdefault((name, value, rank), {})[socket] = turn
+
+    last_looks = [
+        (name, value, socket, rank, ranges[value].start, ranges[value].stop, fair)
+        for name, value, socket, rank, fair in set(lines)
+        if (name, value, rank) in rounds
+    ]
+    last_turns = {row[1:-1]: row[-1] for row in look_up(database, _LAST_FOR_PLACE, last_looks)}
+
+    turns = []
+    for line in lines:
+        name, value, socket, rank, _ = line
+        present = rounds.get((name, value, rank), {socket: ranges[value].start})
+        entry = (present.get(socket) or min(present.values())) + 1
+        last_turns[line] = max(last_turns.get(line, 0) + TURN, entry)
+        turns.append(last_turns[line])
+    return turns
 
 
 def _pass_over(database: Database, calls: Sequence[_Waiting]) -> None:
@@ -258,12 +355,16 @@ def return_places(database: Database, limits: Limits, retries: Sequence[int], no
     places = read_places(database, limits, now)
     free = Counter(_free(limits, places, now))
     chosen = []
+    left = []
     for call in sorted(map(_Waiting._make, rows), key=_BY_RANK):
         partition = call.limit_name, call.limit_partition
         if free[partition] > 0:
             free[partition] -= 1
             chosen.append(call)
+        else:
+            left.append((call.seq, call.limit_partition))
     _give_places(database, chosen, places)
+    _put_first(database, left)
 
 
 def _give_places(
