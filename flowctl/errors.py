@@ -61,11 +61,14 @@ class FlowError(Exception):
         known: dict[str, SendOutcome] = dict.fromkeys(self.unconfirmed, "unconfirmed")
         known |= dict.fromkeys(self.accepted, "accepted")
         self.outcomes = tuple(known.get(call_id, "unsent") for call_id in ids)
-        # All other errors of a send are refusals.
-        if self.may_be_accepted or self.temporary:
-            cause = self.message.removesuffix(self._send_note)
+        # All other errors refuse a send before it begins.
+        if self.may_be_accepted or self.temporary or isinstance(self, PublishFailed):
+            cause = self._cause_of_send()
             self._send_note = f"; {_describe_send(self.outcomes)}"
             self.reword(cause + self._send_note)
+
+    def _cause_of_send(self) -> str:
+        return self.message.removesuffix(self._send_note)
 
     def __reduce__(self) -> tuple[Any, ...]:
         # Exception would call the constructor with `args`, which do not match most constructors.
@@ -304,7 +307,7 @@ class PublishFailed(FlowError):
 
     def __init__(self, reasons: dict[str, str], *, accepted: tuple[str, ...] = ()) -> None:
         first = next(iter(reasons.items()), ("", ""))
-        were = "1 message was" if len(reasons) == 1 else f"{len(reasons)} messages were"
+        self._summary = _describe_refusal(len(reasons))
         remedies = {
             "full": "send again when the processor has caught up",
             "refused": "a policy of the broker may limit the length of the queue: "
@@ -313,7 +316,7 @@ class PublishFailed(FlowError):
             "send a path or URL of the data instead",
         }
         super().__init__(
-            f"{were} not accepted; {first[0]}: {first[1]}",
+            f"{self._summary}; {first[0]}: {first[1]}",
             remedy=next((remedies[why] for why in reasons.values() if why in remedies), ""),
         )
         self.accepted = accepted
@@ -324,6 +327,16 @@ class PublishFailed(FlowError):
     def is_full(self) -> bool:
         """Whether all messages may be accepted once their queues are shorter."""
         return all(reason in FULL for reason in self.reasons.values())
+
+    def _cause_of_send(self) -> str:
+        # A send stops at the first refusal, so `reasons` lacks the messages of its later batches.
+        earlier = self._summary
+        self._summary = _describe_refusal(self.outcomes.count("unsent") or len(self.reasons))
+        return super()._cause_of_send().replace(earlier, self._summary, 1)
+
+
+def _describe_refusal(count: int) -> str:
+    return "1 message was not accepted" if count == 1 else f"{count:,} messages were not accepted"
 
 
 class QueueMismatch(FlowError):
