@@ -195,9 +195,10 @@ def reuse_key(
 
     Earlier calls whose messages expired or were purged have never run, and are reopened.
 
-    Workers recognize a repeated message, but two kinds of repeats must not be sent. The repeat of a
-    delayed call would overtake that call. And a delayed repeat of a call that has run could arrive
-    after the record of that call has expired.
+    Workers recognize a repeated message, but three kinds of repeats must not be sent. The repeat of
+    a delayed call would overtake that call. A delayed repeat of a call that has run could arrive
+    after the record of that call has expired. And in a queue with a `max_length`, the repeats of
+    calls that have left the queue would take the room of the calls that are still to be sent.
     """
     ids = [message.id for message in prepared if message.keyed]
     if not ids:
@@ -219,6 +220,9 @@ def reuse_key(
         run_statuses = {call.id: call.status for call in ended if call.id not in unrun_ids}
         delayed_ids = stored_calls.find_delayed(control, socket.queue, ids)
         withheld_ids = delayed_ids.union(run_statuses if delay else ())
+        if socket.spec.queue.max_length:
+            # A reopened call is `QUEUED` even if the queue has refused its message.
+            withheld_ids |= traffic.calls.dequeued_ids(ids) - set(to_reopen)
         # A failure in a cancelled run can no longer be retried.
         cancelled_ids: set[str] = {
             id_ for id_ in ids if id_ in cancelled_messages and id_ not in run_statuses

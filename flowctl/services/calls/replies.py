@@ -373,6 +373,7 @@ class Requester(ProcessBound):
             [message.id for message in messages], expects_reply=True, socket=socket
         )
         to_send = calls.reuse_key(self._control, socket, messages, delay=options.delay).to_send
+        pending.expects_reply = len(to_send) == len(messages)  # else the record has the outcome
         pending.times = times
         self._remember([pending])
         if times is not None:

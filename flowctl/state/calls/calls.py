@@ -455,6 +455,18 @@ class Calls(Repository):
             for call in self._list_calls(CallRow.id.in_(chunk), has_ended)
         ]
 
+    @reading
+    def dequeued_ids(self, ids: Sequence[str]) -> set[CallId]:
+        """Return those of these calls that are on record with another status than `QUEUED`."""
+        is_dequeued = CallRow.status != CallStatus.QUEUED
+        return {
+            call_id
+            for chunk in chunks(ids)
+            for (call_id,) in select(
+                self.database, [CallRow.id], CallRow.id.in_(chunk), is_dequeued
+            )
+        }
+
     def _with_results(self, *where: Any) -> list[tuple[Call, Result | None]]:
         """Return calls with their results, oldest first."""
         names = Result.__struct_fields__
