@@ -206,7 +206,9 @@ def test_a_message_that_no_broker_takes_is_refused_when_it_is_sent(
     control: Control, save: Socket
 ) -> None:
     payloads = [calls.json_payload("1"), calls.json_payload("2", argument="x" * 200_000)]
-    with pytest.raises(PublishFailed, match="1 message was not accepted"):
+    with pytest.raises(
+        PublishFailed, match=r"^2 messages were not accepted; .*; nothing was sent$"
+    ):
         calls.send(control, save, payloads, SendOptions(delay=60))
     assert counts(control, SAVE) == (0, 0)
 
