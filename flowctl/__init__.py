@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from flowctl.portable.tasks.schedules import ScheduleSummary
     from flowctl.portable.tasks.sending import Dispatcher
 
-__version__ = "0.8.0"
+__version__ = "0.9.0"
 __all__ = [
     "App",
     "Approved",

@@ -86,7 +86,7 @@ class Flow:
         """Open the connections without `with`; call `close` at the end.
 
         Raises:
-            SchemaMismatch: the database is older than 0.7.0, or a later migration excludes this
+            SchemaMismatch: the database is older than 0.8.0, or a later migration excludes this
                 program.
         """
         self._session.open()

@@ -172,7 +172,7 @@ class ClientSession(ProcessBound):
         """Open the state; the broker is opened at its first use. Repeated calls have no effect.
 
         Raises:
-            SchemaMismatch: the database is older than 0.7.0, or a later migration excludes this
+            SchemaMismatch: the database is older than 0.8.0, or a later migration excludes this
                 program.
         """
         self._on_use()

@@ -389,12 +389,12 @@ class Store:
                 raise
 
     def check_for_sender(self) -> None:
-        """Check the schema version for a sender, which works with each from that of 0.7.0 on.
+        """Check the schema version for a sender, which works with each from that of 0.8.0 on.
 
         Raises:
             SchemaMismatch: the schema is older than that, or a later migration excludes this
                 program.
-            Refused: on the schema of 0.7.0, older daemons or workers still run.
+            Refused: on the schema of 0.8.0, older daemons or workers still run.
         """
         from flowctl.state.db.database import PREVIOUS_SCHEMA
 
@@ -403,8 +403,8 @@ class Store:
         except SchemaMismatch as error:
             if not PREVIOUS_SCHEMA <= error.found < error.required:
                 raise
-            # They would ignore the handlers of a composition. An account that may only call
-            # cannot look for them, and sends no compositions.
+            # They would fire no run-time schedule, and end a map that is to omit an item. An
+            # account that may only call cannot look for them.
             with suppress(StateDenied):
                 self.check_migratable()
 

@@ -61,9 +61,9 @@ def test_daemons_are_refused_until_they_have_stopped(cluster: Cluster) -> None:
         assert refused.returncode == 5, refused.stderr
         kinds = re.findall(r"^ +(\w+) .*, release (.*)$", refused.stderr, re.MULTILINE)
         assert kinds == [
-            ("scheduler", "before 0.7.0"),
+            ("scheduler", "before 0.8.0"),
             ("agent", "0.5.0"),
-            ("worker", "before 0.7.0"),
+            ("worker", "before 0.8.0"),
         ]
         assert "flowctl down" in refused.stderr
     assert old.flowctl(cluster.env, "call", "shop/p.double", "2").strip() == "4"
@@ -72,16 +72,16 @@ def test_daemons_are_refused_until_they_have_stopped(cluster: Cluster) -> None:
 
 
 def test_the_release_before_the_previous_one_never_runs_beside_this_one(cluster: Cluster) -> None:
-    old, following = shared_release(RELEASE["0.6.0"]), shared_release(PREVIOUS)
+    old, following = shared_release(RELEASE["0.7.0"]), shared_release(PREVIOUS)
     old.flowctl(cluster.env, "db", "migrate")
     start(old, cluster, "s1", "schedulerd")
     start(old, cluster, "a1", "agentd")
     apply(old, cluster)
     running = refused_processes(cluster, "db", "migrate")
     assert [(kind, release) for kind, _, release in running] == [
-        ("scheduler", "0.6.0"),
-        ("agent", "0.6.0"),
-        ("worker", "before 0.7.0"),
+        ("scheduler", "0.7.0"),
+        ("agent", "0.7.0"),
+        ("worker", "before 0.8.0"),
     ]
     sent = cluster.invoke("send", "shop/p.double", "2")
     assert sent.returncode != 0

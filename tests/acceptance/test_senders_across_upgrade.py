@@ -134,7 +134,7 @@ def test_clients_of_earlier_releases_send_after_the_migration_or_are_refused(
     net: Stage, previous: PreviousRelease
 ) -> None:
     env = previous.env(net.cluster.env)
-    oldest = [*shared_release(RELEASE["0.6.0"]).python, "-c", SENDER]
+    oldest = [*shared_release(RELEASE["0.7.0"]).python, "-c", SENDER]
 
     def send(command: list[str]) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
@@ -153,5 +153,5 @@ def test_clients_of_earlier_releases_send_after_the_migration_or_are_refused(
     assert sent.stdout == "3 2 1\n", sent.stderr
     refused = send(oldest)
     assert (refused.returncode, refused.stdout) == (1, "")
-    schemas = f"schema version {net.control.store.schema()[0]}, this version of flowctl needs 43"
+    schemas = f"schema version {net.control.store.schema()[0]}, this version of flowctl needs 51"
     assert refused.stderr.endswith(f"SchemaMismatch: the database has {schemas}\n")

@@ -41,7 +41,7 @@ def postgres_state(request: pytest.FixtureRequest, database: str) -> str:
 def cluster(request: pytest.FixtureRequest, tmp_path: Path, postgres_state: str) -> Cluster:
     """An empty cluster whose daemons have not started."""
     return prepare_cluster(
-        request, home=tmp_path, state=postgres_state, slots=5, env={"FLOWCTL_NETWORK": NETWORK}
+        request, home=tmp_path, state=postgres_state, slots=6, env={"FLOWCTL_NETWORK": NETWORK}
     )
 
 
@@ -130,12 +130,17 @@ def listing(cluster: Cluster, kind: str) -> Rows:
     return [json.loads(line) for line in cluster.flowctl("ls", kind, "-o", "jsonl").splitlines()]
 
 
+def schedules_of(cluster: Cluster) -> dict[str, str]:
+    """Return the status of each schedule, by `TASK` or `TASK:KEY`."""
+    return {row["socket"]: row["status"] for row in listing(cluster, "schedules")}
+
+
 def check_records(release: Release, cluster: Cluster) -> None:
     """Check the work that waits in the database, and what the release has recorded."""
     assert joins_in(listing(cluster, "joins")) == merged(release, "joins")
     assert held_in(listing(cluster, "waits")) == merged(release, "held")
-    schedules = {row["socket"]: row["status"] for row in listing(cluster, "schedules")}
-    assert schedules.keys() == {"work.once", "work.nightly"}
+    schedules = schedules_of(cluster)
+    assert schedules.keys() == {"work.once", "work.nightly", *merged(release, "schedules")}
     assert schedules["work.nightly"] == "paused"
     with cluster.control() as control:
         assert results_in(control.store)["work.finished"] == ["2"]
@@ -181,6 +186,7 @@ def complete(release: Release, cluster: Cluster, *, is_recovered: bool = False) 
         assert {socket: run.reason for socket, run in states.items() if not run.has_ended} == {}
         assert (states["work.first"].finished, states["work.scatter"].finished) == (2, 5)
     assert listing(cluster, "joins") == []
+    assert schedules_of(cluster).items() >= merged(release, "schedules").items()
     return runs
 
 
@@ -217,7 +223,8 @@ def results_in(store: Store) -> dict[str, list[str]]:
     for call in calls:
         # The inner parts of a canvas store no result, nor does a handler that passes a failure on.
         has_none = (call.parent and "." not in call.socket) or call.socket == "steps.refund"
-        if call.status is CallStatus.FINISHED and not has_none:
+        is_run_id = call.socket == "events.paid"  # differs in each test
+        if call.status is CallStatus.FINISHED and not (has_none or is_run_id):
             result = store.traffic.calls.result(first_rounds.get(call.id, call.id))
             results[call.socket].append(json.loads(result.body))
     return as_texts(results)

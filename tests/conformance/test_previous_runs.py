@@ -29,7 +29,7 @@ from flowctl.state.db.rows import insert
 from flowctl.state.db.traffic_tables import FireRow, SchedulerRow
 from flowctl.state.schema import Schema
 from schedulerd.queues.previous_queues import DrainWatch
-from tests.previous_release import PREVIOUS
+from tests.previous_release import RELEASE
 from tests.stores import NOON, apply, finished_commit, outgoing, processor, shop
 
 SAVE = "shop.parse.rows-store.save"
@@ -155,7 +155,7 @@ def test_a_later_run_does_not_depend_on_its_queues(control: Control) -> None:
 @pytest.mark.parametrize("has_rows", [True, False])
 def test_the_migration_notices_a_return_to_0_6_0(unmigrated: Control, has_rows: bool) -> None:
     control = unmigrated
-    Schema(control.store.scheduling.database).migrate_to(PREVIOUS.schema)
+    Schema(control.store.scheduling.database).migrate_to(RELEASE["0.7.0"].schema)
     check_twice(control)
     if not has_rows:
         DrainWatch(control).check()

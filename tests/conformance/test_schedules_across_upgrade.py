@@ -25,7 +25,7 @@ from tests.scheduler_fixtures import HandClock
 QUEUE = "shop.tasks.report"
 LEAD_ONCE = """
 from types import SimpleNamespace
-from flowctl.config.settings import load
+from flowctl.base.config.settings import load
 from flowctl.services.control import open_control
 from flowctl.services.leader.flow_cache import FlowCache
 from schedulerd.schedules.cron import Cron

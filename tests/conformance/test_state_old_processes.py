@@ -1,4 +1,4 @@
-"""A migration is refused while daemons or workers of a release before 0.7.0 run, on each of their schemas."""
+"""A migration is refused while daemons or workers of a release before 0.8.0 run, on each of their schemas."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from flowctl.state.schema import Schema, required_version
 from flowctl.state.store import Store, open_store
 
 WORKER = "a1.shop.parse.worker.1"
-LISTED_WORKER = f"worker {WORKER} on host h1, pid 9, release before 0.7.0"
+LISTED_WORKER = f"worker {WORKER} on host h1, pid 9, release before 0.8.0"
 HOUR = 3600
 
 
@@ -75,7 +75,7 @@ class OldDatabase:
             pid=9, heartbeat_at=self.at(beat),
         )  # fmt: skip
 
-    def confirmation(self, expires: float, release: str = "0.6.0") -> None:
+    def confirmation(self, expires: float, release: str = "0.7.0") -> None:
         until = self.at(expires)
         if self.store.schema()[0] < 24:
             name = "cancelled/shop/parse.deploy1"
@@ -124,6 +124,8 @@ def old(state_url: str, tmp_path: Path, request: pytest.FixtureRequest) -> Itera
         (39, "0.5.0", "0.5.0"),
         (43, "0.5.0", "0.5.0"),
         (43, "0.6.0", "0.6.0"),
+        (51, "0.6.0", "0.6.0"),
+        (51, "0.7.0", "0.7.0"),
     ],
 )
 def test_running_processes_are_named_until_they_have_stopped(
@@ -134,7 +136,7 @@ def test_running_processes_are_named_until_they_have_stopped(
     old.agent(version)
     old.worker()
     assert old.listed() == [
-        "scheduler s1, release before 0.7.0",
+        "scheduler s1, release before 0.8.0",
         f"agent a1 on host h1, pid 7, release {release}",
         LISTED_WORKER,
     ]
@@ -146,7 +148,8 @@ def test_running_processes_are_named_until_they_have_stopped(
 
 
 @pytest.mark.parametrize(
-    ("schema", "version"), [(19, "0.1.0"), (39, "0.5.0"), (43, "0.6.0"), (51, "0.7.0")]
+    ("schema", "version"),
+    [(19, "0.1.0"), (39, "0.5.0"), (43, "0.6.0"), (51, "0.7.0"), (55, "0.8.0")],
 )
 def test_a_worker_without_its_agent_runs_while_it_confirms(
     old: OldDatabase, schema: int, version: str
@@ -156,20 +159,20 @@ def test_a_worker_without_its_agent_runs_while_it_confirms(
     old.worker(beat=-60)
     old.confirmation(50)
     assert old.listed() == [LISTED_WORKER]
-    first = "complete the upgrade to 0.7.0 first, or " if schema >= 43 else ""
+    first = "complete the upgrade to 0.8.0 first, or " if schema >= 51 else ""
     assert old.refusal().remedy.startswith(f"{first}run `kill PID`")
     table = "lease" if schema == 19 else "worker_report"
     old.sql(f"UPDATE {table} SET expires_at = {old.at(-1)}")
     old.check_migrates()
 
 
-@pytest.mark.parametrize("schema", [35, 43, 51])
+@pytest.mark.parametrize("schema", [35, 43, 51, 55])
 def test_a_worker_of_a_lost_host_is_found_by_its_confirmation(
     old: OldDatabase, schema: int
 ) -> None:
     old.create(schema)
     old.confirmation(50)
-    assert old.listed() == [f"worker {WORKER}, pid 9, release before 0.7.0"]
+    assert old.listed() == [f"worker {WORKER}, pid 9, release before 0.8.0"]
 
 
 def test_a_worker_of_the_first_release_runs_until_it_would_exit(old: OldDatabase) -> None:
@@ -198,38 +201,40 @@ def test_a_worker_with_a_long_lease_runs_while_its_agent_reports_it(old: OldData
 
 
 def test_processes_of_the_previous_release_may_run(old: OldDatabase) -> None:
-    old.create(51)
+    old.create(55)
     old.leader()
-    old.scheduler("s1", "0.7.0")
-    old.agent("0.7.0")
+    old.scheduler("s1", "0.8.0")
+    old.agent("0.8.0")
     old.worker()
-    old.confirmation(50, "0.7.0")
+    old.confirmation(50, "0.8.0")
     old.store.check_for_sender()
     old.check_migrates()
 
 
-@pytest.mark.parametrize("schema", [43, 51])
-def test_a_scheduler_that_does_not_lead_is_named(old: OldDatabase, schema: int) -> None:
+@pytest.mark.parametrize(("schema", "release"), [(43, "0.6.0"), (51, "0.7.0"), (55, "0.7.0")])
+def test_a_scheduler_that_does_not_lead_is_named(
+    old: OldDatabase, schema: int, release: str
+) -> None:
     old.create(schema)
     old.leader()
-    old.scheduler("s1", "0.6.0")
-    old.scheduler("s2", "0.6.0")
-    assert old.listed() == [f"scheduler s{n} on host h1, pid 5, release 0.6.0" for n in (1, 2)]
+    old.scheduler("s1", release)
+    old.scheduler("s2", release)
+    assert old.listed() == [f"scheduler s{n} on host h1, pid 5, release {release}" for n in (1, 2)]
     old.sql(f"UPDATE scheduler SET expires_at = {old.at(0)}")
     old.check_migrates()
 
 
 def test_a_sender_is_refused_beside_an_old_agent(old: OldDatabase) -> None:
-    old.create(51)
-    old.agent("0.6.0")
-    assert old.listed() == ["agent a1 on host h1, pid 7, release 0.6.0"]
+    old.create(55)
+    old.agent("0.7.0")
+    assert old.listed() == ["agent a1 on host h1, pid 7, release 0.7.0"]
     with pytest.raises(Refused, match="agent a1"):
         old.store.check_for_sender()
 
 
 def test_a_sender_is_refused_on_an_old_schema(old: OldDatabase) -> None:
-    old.create(43)
-    with pytest.raises(SchemaMismatch, match="schema version 43") as caught:
+    old.create(51)
+    with pytest.raises(SchemaMismatch, match="schema version 51") as caught:
         old.store.check_for_sender()
     assert "flowctl db migrate" in caught.value.remedy
 
@@ -238,8 +243,8 @@ def test_a_sender_is_refused_on_an_old_schema(old: OldDatabase) -> None:
 def test_a_worker_that_outlived_the_upgrade_of_its_agent_is_named(
     old: OldDatabase, expires: int
 ) -> None:
-    old.create(51)
-    old.agent("0.7.0")
+    old.create(55)
+    old.agent("0.8.0")
     old.worker()
     old.confirmation(expires)
     assert old.listed() == [LISTED_WORKER]

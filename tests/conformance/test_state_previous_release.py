@@ -305,8 +305,8 @@ def test_a_caller_of_either_release_reads_the_schema_of_the_other(
         assert caller.flows.sockets("shop") == []
         assert caller.traffic.keys.present("shop", [A]) == {A: A}
         assert not caller.renaming.history().changes
-        # Whoever can send a composition finds the daemons that would ignore its handlers.
-        stores.beat(owner, "h1", version="0.6.0")
+        # Whoever may read the agents finds those that are too old.
+        stores.beat(owner, "h1", version="0.7.0")
         caller.check_for_sender()
         with pytest.raises(Refused, match="agent h1"):
             sender.check_for_sender()
@@ -329,12 +329,11 @@ def test_its_workers_are_known_by_their_release(store: Store, old: PreviousStore
     assert set(store.worker_reports.releases().values()) == {__version__}
 
 
-@pytest.mark.parametrize("schema", [PREVIOUS.schema, 53])
-def test_a_sender_writes_the_history_before_the_migration(tmp_path: Path, schema: int) -> None:
+def test_a_sender_writes_the_history_before_the_migration(tmp_path: Path) -> None:
     with closing(open_store(f"sqlite:///{tmp_path / 'state.db'}")) as store:
         database = store.scheduling.database
         database.driver.create()
-        database.run(lambda: Schema(database).migrate_to(schema), Mode.WRITE)
+        database.run(lambda: Schema(database).migrate_to(PREVIOUS.schema), Mode.WRITE)
         store.check_for_sender()
         now = database.clock.now()
         store.journal.add(Entry(at=now, who="ann", interface="python", command="", action="cancel"))

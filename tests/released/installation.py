@@ -19,6 +19,7 @@ from tests.released.table import Release
 from tests.released.work import FOREVER, INPUT, NETWORK, is_since, merged, work_of
 
 _RENAME_HOST = "import socket; socket.gethostname = lambda: 'released'"
+_IMPORTS = "from datetime import UTC, datetime, timedelta\nfrom waits import *\n"
 
 
 def make_environment(release: Release, folder: Path) -> Path:
@@ -81,6 +82,13 @@ class Installation:
         for work in works:
             for command in work.while_down:
                 self.flowctl(*command)
+            for program in work.programs:
+                self._execute(program)
+
+    def _execute(self, program: str) -> None:
+        command = [self._python, "-c", _IMPORTS + program]
+        project = self._home / "project"
+        subprocess.run(command, cwd=project, env=self._env, timeout=TIMEOUT, check=True)
 
     def _apply(self) -> None:
         self.flowctl("db", "init")

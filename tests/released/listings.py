@@ -26,5 +26,5 @@ def joins_in(joins: Rows) -> dict[str, dict[str, int]]:
 
 
 def held_in(waits: Rows) -> dict[str, int]:
-    reasons = ("limit", "debounce", "approval")
+    reasons = ("limit", "debounce", "approval", "event", "kept")
     return {wait["socket"]: wait["count"] for wait in waits if wait["reason"] in reasons}

@@ -14,6 +14,7 @@ from tests.released.work import DELAY, NETWORK, is_since, merged, work_of
 FUNCTIONS = Path(__file__).with_name("functions.py")
 STEPS = Path(__file__).with_name("steps.py")
 SAGAS = Path(__file__).with_name("sagas.py")
+WAITS = Path(__file__).with_name("waits.py")
 
 
 def write_recipe(release: Release, folder: Path) -> Path:
@@ -29,6 +30,10 @@ def write_recipe(release: Release, folder: Path) -> Path:
         processors["approvals"] = {"type": "approval", "sockets": {"check": {}}}
     if is_since(release, "0.7.0"):
         shutil.copy(SAGAS, folder / "project")
+    if is_since(release, "0.8.0"):
+        shutil.copy(WAITS, folder / "project")
+        events = {"paid": {"named_by": "order", "timeout": 0}, "wait_for_paid": {}}
+        processors["events"] = {"type": "event", "sockets": events}
     plugs = [plug for work in work_of(release) for plug in work.plugs]
     recipe = {"version": 1, "network": NETWORK, "processors": processors, "plugs": plugs}
     file = folder / "recipe.yaml"
@@ -51,7 +56,8 @@ def _work(release: Release) -> dict[str, Any]:
 
 
 def _steps(release: Release) -> dict[str, Any]:
-    module = "sagas" if is_since(release, "0.7.0") else "steps"
+    modules = {"0.8.0": "waits", "0.7.0": "sagas", "0.6.0": "steps"}
+    module = next(name for version, name in modules.items() if is_since(release, version))
     return {
         "source": {"project": "project", "module": module, "dependencies": "none"},
         "typed": True,

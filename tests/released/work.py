@@ -41,6 +41,8 @@ class Work:
     """Commands of the release while its daemons run."""
     while_down: Sequence[Command] = ()
     """Commands of the release after its daemons have stopped."""
+    programs: Sequence[str] = ()
+    """Python code that the release runs after these, with the names of `waits.py`."""
     earlier_runs: Sequence[str] = ()
     """What runs on the daemons of the release."""
     queued: Mapping[str, int] = field(default_factory=dict)
@@ -49,6 +51,8 @@ class Work:
     """Values that it leaves in joins and gathers, by socket and argument."""
     held: Mapping[str, int] = field(default_factory=dict)
     """Calls that it leaves held, by socket."""
+    schedules: Mapping[str, str] = field(default_factory=dict)
+    """Run-time schedules that it leaves, as `TASK:KEY`, with their status in the end."""
     failed: Sequence[str] = ()
     """The sockets of the calls that it leaves failed."""
     resume: Sequence[Command] = ()
@@ -60,6 +64,7 @@ class Work:
 
 
 _DELAY = f"{DELAY}s"
+_DUE = f"datetime.now(UTC) + timedelta(seconds={DELAY})"
 _KEYED = ("send", "work.finished", "1", "--key", "order-1")
 
 WORK = (
@@ -432,6 +437,72 @@ WORK = (
         queued={"work.single": 1},
         later_runs=["single 37"],
         results={"work.single": [74]},
+    ),
+    Work(
+        name="a step that waits for an event, which is sent after the upgrade",
+        since="0.8.0",
+        tasks=["invoice", "book"],
+        while_up=[("send", "steps.invoice", "40")],
+        earlier_runs=["invoice 40"],
+        queued={"events.wait_for_paid": 1},
+        held={"events.wait_for_paid": 1},
+        resume=[("send", "events.paid", '{"order": 40}')],
+        later_runs=["book [40, 40]"],
+        results={
+            "steps.invoice": [True],
+            "events.wait_for_paid": [{"order": 40}],
+            "steps.book": [True],
+        },
+    ),
+    Work(
+        name="a kept event, whose wait begins after the upgrade",
+        since="0.8.0",
+        tasks=["invoice", "book"],
+        while_up=[("send", "events.paid", '{"order": 41}')],
+        queued={"events.paid": 1},
+        held={"events.paid": 1},
+        resume=[("send", "steps.invoice", "41")],
+        later_runs=["invoice 41", "book [41, 41]"],
+        results={
+            "steps.invoice": [True],
+            "events.wait_for_paid": [{"order": 41}],
+            "steps.book": [True],
+        },
+    ),
+    Work(
+        name="a wait for an event that has timed out meanwhile",
+        since="0.8.0",
+        tasks=["remind", "book"],
+        while_up=[("send", "steps.remind", f"[42, {DELAY}]")],
+        earlier_runs=["remind 42"],
+        queued={"events.wait_for_paid": 1},
+        held={"events.wait_for_paid": 1},
+        later_runs=["book [42, null]"],
+        results={"steps.remind": [False], "events.wait_for_paid": [None], "steps.book": [False]},
+    ),
+    Work(
+        name="a map that omits a cancelled item, whose items wait for a retry",
+        since="0.8.0",
+        tasks=["monthly", "charge"],
+        task_keys={"charge": {"task": "charge", "tags": {"customer": "."}}},
+        while_up=[("send", "steps.monthly", "[43, 44]")],
+        while_down=[("cancel", "--tag", "customer=44", "--only-tagged", "-y")],
+        earlier_runs=["monthly [43, 44]", "charge 43", "charge 44"],
+        queued={"steps.charge": 2},
+        later_runs=["charge 43"],
+        results={"steps.monthly": [[43]], "steps.charge": [43]},
+    ),
+    Work(
+        name="a run-time schedule that became due, and a paused one",
+        since="0.8.0",
+        tasks=["report"],
+        programs=[
+            f"report.schedule('due', at={_DUE}, tags={{'customer': '45'}}).save(45)",
+            "report.schedule('paused', every=1, paused=True).save(46)",
+        ],
+        schedules={"steps.report:due": "done", "steps.report:paused": "paused"},
+        later_runs=["report 45"],
+        results={"steps.report": [45]},
     ),
 )
 

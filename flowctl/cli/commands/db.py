@@ -49,7 +49,7 @@ def init(ctx: typer.Context) -> None:
 def migrate(ctx: typer.Context, yes: Yes = False) -> None:
     """Migrate the database schema to this version of flowctl.
 
-    It refuses, and changes nothing, while a daemon or worker of a release before 0.7.0 runs.
+    It refuses, and changes nothing, while a daemon or worker of a release before 0.8.0 runs.
     It needs -y if the name of a network, such as shop--eu, would make it a copy in an environment.
     """
     session = session_of(ctx)

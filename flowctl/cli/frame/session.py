@@ -82,7 +82,7 @@ class Session:
 
         `prepare` is called before the schema is checked. `timeout` limits all operations together,
         in seconds; 0 means no limit. `allow_newer` accepts a schema with which daemons of this
-        version work, and `allow_older` also that of 0.7.0.
+        version work, and `allow_older` also that of 0.8.0.
         """
         from flowctl.services.maintenance import database
 

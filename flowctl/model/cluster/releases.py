@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-PREVIOUS = "0.7.0"
+PREVIOUS = "0.8.0"
 """The release whose processes may run beside those of this one."""
 
 

@@ -10,7 +10,7 @@ from flowctl.errors import StateDenied
 from flowctl.services.control import Control
 
 CLIENTS_FIRST = (
-    "applications need a client of 0.7.0 or later after the migration; see docs/guides/upgrading.md"
+    "applications need a client of 0.8.0 or later after the migration; see docs/guides/upgrading.md"
 )
 
 
@@ -18,11 +18,11 @@ def make_ready(control: Control, *, allow_newer: bool = False, allow_older: bool
     """Check the schema; create it in an empty local database.
 
     With `allow_newer`, later migrations are accepted unless they exclude this program.
-    `allow_older` also accepts the schema of 0.7.0, on which sends work.
+    `allow_older` also accepts the schema of 0.8.0, on which sends work.
 
     Raises:
         SchemaMismatch: the database is older or newer than this program.
-        Refused: with `allow_older`, daemons or workers of a release before 0.7.0 still run.
+        Refused: with `allow_older`, daemons or workers of a release before 0.8.0 still run.
     """
     version, required = control.store.schema()
     if version == required:

@@ -58,8 +58,8 @@ SCHEMA_VERSION = (
 """Finds no version in the table of another application."""
 UNSTORABLE = (ValueError, OverflowError)
 """What drivers raise for a number or text that the database cannot store."""
-PREVIOUS_SCHEMA = 51
-"""The schema of 0.7.0: senders work on it, and that release may run during a migration."""
+PREVIOUS_SCHEMA = 55
+"""The schema of 0.8.0: senders work on it, and that release may run during a migration."""
 
 
 class _DatabaseSession:

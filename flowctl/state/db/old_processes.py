@@ -1,8 +1,8 @@
-"""Finds running daemons and workers of releases before 0.7.0, which cannot use the present schema.
+"""Finds running daemons and workers of releases before 0.8.0, which cannot use the present schema.
 
 The statements are plain SQL, because they run on every schema from that of the first release on.
 
-On a schema before that of 0.7.0, every process is old. On that schema, an old one is known by the
+On a schema before that of 0.8.0, every process is old. On that schema, an old one is known by the
 release that it records. Before 0.6.0, a scheduler that does not lead writes nothing, so it is not
 found.
 """
@@ -25,6 +25,8 @@ _REPORTS_SCHEMA = 24
 """From this schema on, workers confirm in `worker_report` instead of `lease`."""
 _SCHEDULERS_SCHEMA = 43
 """From this schema on, each scheduler has a record."""
+_ROLLING_SCHEMA = 51
+"""That of 0.7.0, the oldest release that can be upgraded to `PREVIOUS` without a pause."""
 _FINISHING_SCHEMA = 27
 """That of 0.3.0, the first release whose stopping workers finish calls of any length."""
 _PAUSE_FIRST = (
@@ -50,7 +52,7 @@ _WORKERS = "SELECT name, pid, agent, heartbeat_at FROM worker WHERE pid <> 0 ORD
 
 
 class OldProcess(NamedTuple):
-    """A daemon or worker of a release before 0.7.0."""
+    """A daemon or worker of a release before 0.8.0."""
 
     kind: str
     name: str
@@ -72,12 +74,12 @@ class _Agent(NamedTuple):
     host: str
     pid: int
     old_release: str
-    """Empty from 0.7.0 on."""
+    """Empty from 0.8.0 on."""
     until: int
 
 
 def refuse(database: Database, schema: int) -> None:
-    """Raise `Refused` while a release before 0.7.0 uses a database with this schema version."""
+    """Raise `Refused` while a release before 0.8.0 uses a database with this schema version."""
     if not 0 < schema <= PREVIOUS_SCHEMA:
         return
     now = micros(server_time(database))
@@ -96,7 +98,7 @@ def refuse(database: Database, schema: int) -> None:
     steps = _how_to_stop(running)
     if schema < _FINISHING_SCHEMA:
         steps += _PAUSE_FIRST
-    elif schema >= _SCHEDULERS_SCHEMA:
+    elif schema >= _ROLLING_SCHEMA:
         steps = f"complete the upgrade to {PREVIOUS} first, or {steps}"
     raise Refused(
         "\n".join(lines),
@@ -148,10 +150,10 @@ def _agents(database: Database, schema: int) -> dict[str, _Agent]:
 
 
 def _old_release(version: str, schema: int) -> str:
-    """Return the release of an agent that reports this version; empty from 0.7.0 on.
+    """Return the release of an agent that reports this version; empty from 0.8.0 on.
 
-    >>> [_old_release(version, 51) for version in ("0.1.0", "0.6.0", "0.7.0", "0.10.0")]
-    ['0.1.0 or 0.2.0', '0.6.0', '', '']
+    >>> [_old_release(version, 55) for version in ("0.1.0", "0.7.0", "0.8.0", "0.10.0")]
+    ['0.1.0 or 0.2.0', '0.7.0', '', '']
     """
     if version == "0.1.0":
         return "0.1.0 or 0.2.0"
@@ -190,7 +192,7 @@ def _old_confirmations(database: Database, schema: int) -> dict[str, int]:
     """Return when the confirmation of each old worker process expires; a running one renews it."""
     query = "SELECT worker || ':' || pid, expires_at FROM worker_report WHERE expires_at > 0"
     if schema == PREVIOUS_SCHEMA:
-        query += """ AND "release" = '0.6.0'"""  # no older one can use this schema
+        query += """ AND "release" = '0.7.0'"""  # no older one can use this schema
     if schema < _REPORTS_SCHEMA:
         query = "SELECT holder, expires_at FROM lease WHERE substr(name, 1, 10) = 'cancelled/'"
     return dict(database.execute(query).fetchall())
