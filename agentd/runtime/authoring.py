@@ -76,23 +76,7 @@ class _OwnPortable:
         if name != "flowctl.portable":
             return None
         getattr(sys.modules["flowctl"], "_PLACES", {}).update(_PORTABLE)
-        spec: Any = importlib.machinery.PathFinder.find_spec(name, [_FLOWCTL])
-        if not isinstance(sys.modules["flowctl"], Unmarked):
-            spec.loader = _PortableWithClient(name, spec.origin)
-        return spec
-
-
-class _PortableWithClient(importlib.machinery.SourceFileLoader):
-    """Connects `flowctl.portable` to the installed client, which flowctl 0.6.0 does not do."""
-
-    def exec_module(self, module: Any) -> None:
-        """Run the package, and give it the dispatcher for processes that a task starts."""
-        super().exec_module(module)
-        module.load_cluster_dispatcher = _load_installed_dispatcher
-
-
-def _load_installed_dispatcher() -> Any:
-    return importlib.import_module("flowctl.client.tasks").CLUSTER
+        return importlib.machinery.PathFinder.find_spec(name, [_FLOWCTL])
 
 
 class _Client:

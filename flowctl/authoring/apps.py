@@ -11,7 +11,7 @@ import sys
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from flowctl.authoring.decorators import PLUGS, Edge
 from flowctl.authoring.schema_fit import Schema, obstacle
@@ -29,11 +29,9 @@ from flowctl.model.networks.nodes import SOURCELESS, ProcessorType
 from flowctl.portable.converters.record_types import check_names
 from flowctl.portable.converters.scalar_types import Mismatch
 from flowctl.portable.tasks.app import App, Task
+from flowctl.portable.tasks.events import Event
 from flowctl.portable.tasks.options import NetworkOptions, ProcessorOptions, SocketOptions
 from flowctl.portable.tasks.signatures import schema_text
-
-if TYPE_CHECKING:  # in a task, `flowctl.portable` may be that of an agent of the previous release
-    from flowctl.portable.tasks.events import Event
 
 _NETWORK_KEYS = NetworkOptions.__optional_keys__
 _PROCESSOR_KEYS = ProcessorOptions.__optional_keys__ - SocketOptions.__optional_keys__

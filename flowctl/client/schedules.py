@@ -45,7 +45,6 @@ class ScheduleClient:
         tags = _tags(options["tags"])
         with self._opening() as (control, _, socket):
             assert socket is not None
-            keyed_schedules.require_daemons(control)
             new = keyed_schedules.NewSchedule(unsaved.key, schedule, tags)
             saved = keyed_schedules.save(
                 control, socket, new, keeps_pause=options["paused"] is None

@@ -150,7 +150,6 @@ class ClusterDispatcher(Dispatcher):
         @contextmanager
         def opening() -> Iterator[tuple[Control, str, Socket | None]]:
             session = self._session(app)
-            keyed_schedules.require_table(session.control)
             if task is None:
                 network = keyed_schedules.present_network(session.control, session.settings.network)
                 yield session.control, network, None

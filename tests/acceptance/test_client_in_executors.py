@@ -35,7 +35,8 @@ assert flowctl.portable.__file__.startswith(agent)
 # A process that a task starts has no dispatcher of an executor.
 from flowctl.portable.tasks import sending
 
-assert sending.dispatcher() is sys.modules["flowctl.client.tasks"].CLUSTER
+if flowctl.__version__ != "0.6.0":  # that client cannot connect
+    assert sending.dispatcher() is sys.modules["flowctl.client.tasks"].CLUSTER
 
 # The client of 0.6.0 finds the socket of a Celery task in this way.
 from flowctl.portable.celery.names import receiver_of
@@ -51,7 +52,12 @@ assert not any(map(inspect.isabstract, [handles.Handle, local_flow._Dispatcher])
 
 RELEASES = pytest.mark.parametrize(
     ("older", "version"),
-    [("environment", "0.6.0"), ("environment", PREVIOUS.version), ("agent", PREVIOUS.version)],
+    [
+        ("environment", "0.6.0"),
+        ("environment", "0.7.0"),
+        ("environment", PREVIOUS.version),
+        ("agent", PREVIOUS.version),
+    ],
 )
 
 

@@ -56,8 +56,6 @@ def test_a_caller_manages_only_the_schedules_of_its_tasks(team: Team, acting) ->
     with acting(OWNER) as control:
         keyed_schedules.save(control, other, NEW)
     with acting("web") as control:
-        keyed_schedules.require_table(control)
-        keyed_schedules.require_daemons(control)
         assert keyed_schedules.present_network(control, "shop") == "shop"
         keyed_schedules.save(control, own, NEW)
         keyed_schedules.save(control, own, NEW)

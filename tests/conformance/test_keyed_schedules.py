@@ -167,12 +167,6 @@ def test_missed_times_are_reported_until_the_schedule_is_deleted(control) -> Non
     assert not list(keyed_schedule_checks.missed(control, events))
 
 
-def test_an_older_host_prevents_new_schedules(control) -> None:
-    stores.beat(control.store, "h1", version="0.7.0")
-    with pytest.raises(Refused, match="run-time schedules need flowctl"):
-        keyed_schedules.require_daemons(control)
-
-
 def test_a_time_zone_that_the_leader_lacks_is_reported(control, monkeypatch) -> None:
     save(control, "acme", timezone="Europe/Kyiv")
     save(control, "bolt")

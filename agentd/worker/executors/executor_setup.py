@@ -89,7 +89,6 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         "key_scopes": assignment.names.key_scopes,
         "overrides": _overrides(assignment),
         "memory_in_use": spec.memory,
-        "counts_sends": True,  # executors of 0.7.0 require it
         "output_cap": OUTPUT_CAP,
         "frame_cap": MAX_RESULT,
     }

@@ -15,7 +15,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.portable.tasks.durations import to_lifetime
 from flowctl.portable.tasks.sending import PRIORITIES as PRIORITIES
-from flowctl.portable.tasks.sending import to_priority
+from flowctl.portable.tasks.sending import describe_invalid_key, to_priority
 from flowctl.portable.tasks.tags import add_tags
 
 BROKER_REASONS = ("expired", "delivery_limit", "maxlen")
@@ -184,9 +184,6 @@ class SendOptions(RunAttributes, frozen=True, kw_only=True):
         try:
             str(self.key).encode()
         except UnicodeEncodeError:
-            # Only now: in a task, this module may come from an agent of 0.7.0, which lacks it.
-            from flowctl.portable.tasks.sending import describe_invalid_key
-
             raise InvalidInput(describe_invalid_key(str(self.key))) from None
 
     def with_tags(self, tags: object) -> SendOptions:

@@ -6,7 +6,6 @@ ignore locks, and are not in the history. Commands add both (`schedules.py`).
 
 from __future__ import annotations
 
-from contextlib import suppress
 from datetime import datetime
 from typing import NamedTuple
 
@@ -23,7 +22,6 @@ from flowctl.planning.schedule import next_due, zone_of
 from flowctl.portable.formats.references import MARK
 from flowctl.portable.tasks.durations import LONGEST_DELAY
 from flowctl.recipe.load.schedules import cron_problem, is_zone
-from flowctl.services.cluster import older_daemons
 from flowctl.services.control import Control
 
 MAX_TEXT = 200
@@ -31,7 +29,6 @@ MAX_TEXT = 200
 MAX_PAYLOAD = 65_536
 """Bytes of the arguments as JSON."""
 SHORTEST_INTERVAL = 1.0
-_FIRST_RELEASE = "0.8.0"
 
 
 class NewSchedule(NamedTuple):
@@ -95,17 +92,6 @@ def delete(control: Control, schedule_filter: ScheduleFilter) -> int:
     """Delete schedules of one network, and return their number."""
     _may_change(control, schedule_filter)
     return control.store.schedules.delete(schedule_filter)
-
-
-def require_table(control: Control) -> None:
-    """Raise `SchemaMismatch` on an older schema, which a sender otherwise accepts."""
-    control.store.check_compatible()
-
-
-def require_daemons(control: Control) -> None:
-    """Raise `Refused` while an older scheduler runs, which as the leader would fire nothing."""
-    with suppress(StateDenied):  # an account that may only call; `status` then reports the delay
-        older_daemons.require_release(control, _FIRST_RELEASE, "run-time schedules")
 
 
 def present_network(control: Control, name: str) -> str:

@@ -13,22 +13,15 @@ from flowctl.model.calls.held_calls import HeldQuery
 from flowctl.model.networks.flow import SocketSpec
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.load import event_checks
-from flowctl.services.cluster import older_daemons
 from flowctl.services.control import Control
 from flowctl.services.queues import stored_calls
 
-_FIRST_RELEASE = "0.8.0"
-"""Daemons of earlier releases cannot read a processor of the type `event`."""
 _MOST_CHECKED = 5_000
 """Kept events of a socket."""
 
 
 def warnings(control: Control, changes: Changes) -> Iterator[str]:
-    """Yield the warnings for events that change or are removed.
-
-    Raises:
-        Refused: an event is added, and a daemon is too old for it.
-    """
+    """Yield the warnings for events that change or are removed."""
     for change in changes.of("socket"):
         before, after = (
             spec if isinstance(spec, SocketSpec) and spec.named_by else None
@@ -38,8 +31,6 @@ def warnings(control: Control, changes: Changes) -> Iterator[str]:
         if before:
             with suppress(StateDenied):
                 yield from _of_event(control, socket, before, after)
-        elif after:
-            older_daemons.require_release(control, _FIRST_RELEASE, "events")
 
 
 def _of_event(

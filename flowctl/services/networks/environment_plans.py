@@ -14,13 +14,10 @@ from flowctl.model.addresses import address_of
 from flowctl.model.networks.flow import NetworkSpec, SocketSpec
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.load import environment_copies
-from flowctl.services.cluster import older_daemons
 from flowctl.services.control import Control
 from flowctl.services.networks import unfinished_removals
 
 _LONGEST_NAME = 63
-_FIRST_RELEASE = "0.8.0"
-"""Agents of earlier releases do not keep the programs that tasks start in their environment."""
 _FIRST_SCHEMA = 53
 """Networks that are older than this migration were not meant as copies, whatever their names."""
 
@@ -101,14 +98,12 @@ def check(control: Control, spec: NetworkSpec, changes: Changes) -> None:
                 f"which is in {title_of(environment_of(other))}",
                 remedy=f"name {environments.original_of(other)} without an environment",
             )
-    if environment and changes.new:
-        older_daemons.require_release(control, _FIRST_RELEASE, "environments")
-        if unfinished_removals.find(control, spec.name):
-            raise Refused(
-                f"environment {environment} is being deleted",
-                remedy="wait for that command; if it was interrupted: "
-                + unfinished_removals.command_for(spec.name),
-            )
+    if environment and changes.new and unfinished_removals.find(control, spec.name):
+        raise Refused(
+            f"environment {environment} is being deleted",
+            remedy="wait for that command; if it was interrupted: "
+            + unfinished_removals.command_for(spec.name),
+        )
 
 
 def check_upgrade(control: Control) -> None:

@@ -14,10 +14,7 @@ from flowctl.model.calls.pointers import Path, Pointer, read_pointer
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import omitted_item, part_of, pointer_of
-from flowctl.services.cluster import older_daemons
 from flowctl.services.control import Control
-
-_OMITS_SINCE = "0.8.0"
 
 
 def ended_with(control: Control, run_calls: Sequence[Call], cancelled: Set[str]) -> set[str]:
@@ -25,7 +22,6 @@ def ended_with(control: Control, run_calls: Sequence[Call], cancelled: Set[str])
 
     Raises:
         StateDenied: the account may not read the compositions.
-        Refused: a map is to omit an item, and an older worker would end the whole map instead.
     """
     unfinished = (CallStatus.WAITING, CallStatus.FAILED)
     roots = [call for call in run_calls if call.status in unfinished and call.outputs]
@@ -49,8 +45,6 @@ def ended_with(control: Control, run_calls: Sequence[Call], cancelled: Set[str])
         for cause, part in _closed_parts(canvases, steps[id_]):
             parts.add((cause.canvas, part))
             causes.add((cause.canvas, cause.path))
-    if any(omitted_item(canvases[id_].program, path) for id_, path in causes):
-        older_daemons.require_release(control, _OMITS_SINCE, "maps with `omit_cancelled`")
     closed = {id_: step for id_, step in steps.items() if _is_inside(step, parts)}
     if closed.keys().isdisjoint(sent):  # nothing runs there, so its other failures stay retriable
         return set()

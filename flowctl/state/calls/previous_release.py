@@ -73,7 +73,6 @@ from flowctl.state.db.traffic_tables import (
     FireRow,
     PreviousQueueRow,
     QueuedCallRow,
-    SchedulerRow,
 )
 from flowctl.state.networks import flow_queries, name_changes
 
@@ -293,9 +292,7 @@ class PreviousQueues(Repository):
             return []
         undrained = select(database, [row.queue], row.drained_at < row.served_until)
         records = select(database, [CallRow.id], CallRow.at <= until, limit=1)
-        # For programs of 0.7.0, such a record without the rows means that 0.6.0 runs again.
-        schedulers = select(database, [SchedulerRow.holder], SchedulerRow.release == "0.6.0")
-        if not (undrained or records or schedulers):
+        if not (undrained or records):
             delete(database, row, row.served_until <= until)
         return sorted(queue for (queue,) in undrained)
 

@@ -52,7 +52,6 @@ class WorkerReports(Repository):
             last_cancellation=confirmation.position,
             expires_at=until,
             release=confirmation.release,
-            release_expires_at=until,  # otherwise open senders of 0.6.0 take it for one of 0.5.0
         )
 
     @telemetry_writing

@@ -550,7 +550,7 @@ class WorkerReportRow(Table):
     plugs_checksum = BigIntegerField(null=True)
     release = TextField(default="")
     release_expires_at = TimeColumn(default=0)
-    """Equals `expires_at` from 0.6.0 on; senders of that release know older workers by that."""
+    """Unused; workers of 0.8.0 still write it."""
 
     class Meta:
         primary_key = CompositeKey("network", "deployment")

@@ -140,10 +140,8 @@ class Scheduling(Repository):
         """Let the scheduler run due times of a socket, including skipped or cancelled ones."""
         bump_revision(self.database)  # wakes the scheduler
         now = micros(self.database.clock.now())
-        # A client may work on the previous schema, which has no `schedule_id`.
-        owner = {"socket": socket} | ({"schedule_id": id_in(socket)} if id_in(socket) else {})
-        rows = [(*owner.values(), micros(due), "", now, True) for due in due_times]
-        names = (*owner, "due_at", "call_id", "waiting_since", "backfill")
+        rows = [(socket, id_in(socket) or None, micros(due), "", now, True) for due in due_times]
+        names = ("socket", "schedule_id", "due_at", "call_id", "waiting_since", "backfill")
         again = ", ".join(f"{name} = excluded.{name}" for name in names[-3:])
         # The scheduler may have sent a due time since the caller read it.
         rule = (

@@ -376,15 +376,12 @@ class Journal(Repository):
 
     def _insert(self, entry: Entry) -> None:
         row = structs.asdict(entry) | {"shift": encode(entry.shift)}
-        del row["id"], row["checkout"]  # the schema of 0.7.0, on which senders work, lacks it
-        checkout: object = entry.checkout
+        del row["id"]
         if _is_version(entry):
-            checkout = version_commits.of_new_version(self.database, entry)
+            row["checkout"] = version_commits.of_new_version(self.database, entry)
             earlier: Any = JournalRow.alias()  # numbered in the statement, which saves a query
             number = earlier.select(fn.COALESCE(fn.MAX(earlier.version), 0) + 1)
             row["version"] = number.where(earlier.network == entry.network)
-        if checkout is not None:
-            row["checkout"] = checkout
         insert(self.database, JournalRow, [row])
         if entry.undoes:
             undone = _number_of(entry) if entry.action == "undo" else 0

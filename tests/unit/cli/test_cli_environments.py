@@ -205,12 +205,6 @@ def test_only_earlier_releases_reject_the_variables_of_a_copy() -> None:
         is_true(variables["FLOWCTL_PRODUCTION"], "")  # as 0.7.0 reads it
 
 
-def test_a_new_copy_needs_agents_that_know_environments(shell: Shell) -> None:
-    with open_control(load()) as control:
-        stores.beat(control.store, "h1", version="0.7.0")
-    assert "older: h1" in shell("apply shop.yaml --environment pr-1", exit_codes.CONFLICT)
-
-
 def test_apps_are_listed_with_the_status_of_their_processors(shell: Shell) -> None:
     shell(f"stop app shop {STAGING}")
     listed = json.loads(shell("ls apps -o json"))["items"]

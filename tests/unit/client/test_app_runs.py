@@ -13,7 +13,6 @@ from flowctl import LocalFlow, parallel
 from flowctl.errors import Refused
 from flowctl.services.calls import failed_calls
 from flowctl.services.runs import found_runs, removed_failures, tagged_cancellations
-from tests import stores
 from tests.advice import run_command
 from tests.billing_app import (
     BROKEN,
@@ -214,15 +213,6 @@ def test_a_map_that_would_end_continues_and_the_rest_is_cancelled(flow: LocalFlo
     assert (own.status, month.status) == ("cancelled", "waiting")
     assert app.cancel_runs(B, force=True) == [month.id]
     assert month.status == "cancelled"
-
-
-@on_sqlite
-def test_an_item_is_not_cancelled_beside_an_older_agent(flow: LocalFlow) -> None:
-    month = monthly(omit_cancelled=True)
-    stores.beat(flow._control.store, "old", version="0.7.0")
-    with pytest.raises(Refused, match=r"need flowctl 0\.8\.0 on all hosts; older: old"):
-        app.cancel_runs(B)
-    assert month.result() == "a,b,c"
 
 
 def test_maps_that_cannot_omit_an_item_are_refused() -> None:

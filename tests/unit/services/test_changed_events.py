@@ -6,10 +6,8 @@ import sys
 import pytest
 
 from flowctl import LocalFlow
-from flowctl.errors import InvalidInput, Refused
-from flowctl.model.cluster.reports import SchedulerBeat
+from flowctl.errors import InvalidInput
 from flowctl.services.networks import python_flows, recipes
-from tests import stores
 
 EVENT = 'paid = app.event("paid", Payment, by="invoice")'
 SOURCE = f"""
@@ -74,19 +72,3 @@ def test_changes_with_an_open_wait_and_a_kept_event(load):
 def test_the_name_must_be_a_field_of_the_type(load, old, new):
     with pytest.raises(InvalidInput, match=r'the event "paid": `by` .* cannot match its type'):
         python_flows.recipe(load(old, new).app)
-
-
-@pytest.mark.parametrize("daemon", ["agent", "scheduler"])
-def test_an_event_is_refused_beside_an_older_daemon(load, daemon):
-    with LocalFlow() as flow:
-        store = flow._control.store
-        if daemon == "agent":
-            stores.beat(store, "old", version="0.7.0")
-        else:
-            beat = SchedulerBeat(holder="old#1", name="old", hostname="h", pid=7, release="0.7.0")
-            store.schedulers.beat(beat, 60)
-        recipes.plan(flow._control, python_flows.recipe(load(EVENT, "").app))
-        with pytest.raises(
-            Refused, match=r"events need flowctl 0\.8\.0 on all hosts; older: .*old"
-        ):
-            recipes.plan(flow._control, python_flows.recipe(load().app))

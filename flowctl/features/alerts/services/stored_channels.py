@@ -11,16 +11,14 @@ from collections.abc import Callable
 from msgspec import structs
 
 from flowctl.base.config.adaptor_urls import redact_url
-from flowctl.errors import InvalidInput, NotFound, Refused
+from flowctl.errors import InvalidInput, NotFound
 from flowctl.features.alerts.services import channel_sources
 from flowctl.model.cluster.alerts import (
     CHANNEL_NETWORK,
     StoredChannel,
     channel_secret_name,
-    is_watchdog,
 )
 from flowctl.model.cluster.journal import Entry
-from flowctl.model.cluster.releases import is_older
 from flowctl.recipe.syntax.scalars import NAME
 from flowctl.services import change_log
 from flowctl.services.access import secret_values
@@ -28,7 +26,6 @@ from flowctl.services.control import Control
 
 LONGEST_URL = 8192
 """Characters; web servers accept no longer ones."""
-_WATCHDOG_RELEASE = "0.8.0"
 FORMS = (
     "smtp://USER:PASSWORD@HOST:587?to=ADDRESS, slack+https://HOST/PATH, "
     "socket:NETWORK/PROCESSOR.SOCKET or watchdog+https://HOST/PATH"
@@ -78,8 +75,6 @@ def set_channel(control: Control, name: str, url: str) -> StoredChannel:
     check_name(name)
     url = url.strip()
     identity = _identity_of(control, url)
-    if is_watchdog(url):
-        _refuse_older_schedulers(control)
     secret = secret_values.encrypt(control, CHANNEL_NETWORK, channel_secret_name(name), url)
     channel = StoredChannel(
         name=name,
@@ -118,16 +113,6 @@ def _identity_of(control: Control, url: str) -> str:
     if source.channel is None:
         raise InvalidInput(f"invalid channel: {source.fault}")
     return source.channel.identity
-
-
-def _refuse_older_schedulers(control: Control) -> None:
-    """Raise `Refused` while a scheduler runs that a watchdog would keep from sending alerts."""
-    for scheduler in control.store.schedulers.schedulers():
-        if scheduler.is_running and is_older(scheduler.release, _WATCHDOG_RELEASE):
-            raise Refused(
-                f"scheduler {scheduler.name} runs {scheduler.release}, which knows no watchdog",
-                remedy="complete the upgrade first",
-            )
 
 
 def _address_of(url: str) -> str:

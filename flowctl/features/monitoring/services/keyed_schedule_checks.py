@@ -18,7 +18,6 @@ from flowctl.model.addresses import (
 )
 from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.findings import Finding, Severity
-from flowctl.model.cluster.releases import PREVIOUS
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.stored_schedules import ALL_KEYS, ScheduleFilter, StoredSchedule
 from flowctl.planning import socket_state
@@ -75,7 +74,7 @@ def not_fired(control: Control, processors: Sequence[Processor]) -> Iterator[Fin
                 "schedules",
                 Severity.WARNING,
                 f"run-time schedules are up to {late} late, such as {stored.name}",
-                f"flowctl ls schedulers; a leader of {PREVIOUS} fires none of them",
+                "flowctl ls schedulers; read the log of the leader",
                 network=network_of(stored.socket),
             )
 

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.errors import InvalidInput, Refused, StateUnavailable
+from flowctl.errors import InvalidInput, StateUnavailable
 from flowctl.features.alerts.services import alerts, stored_channels
 from flowctl.features.monitoring.jobs.alerts import AlertMonitor
 from flowctl.features.monitoring.services import status
-from flowctl.model.cluster.reports import SchedulerBeat
 from flowctl.model.states import AgentStatus
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
@@ -117,10 +116,3 @@ def test_a_failure_is_shown_without_the_secret(
 def test_an_invalid_url_is_refused(control: Control, url: str) -> None:
     with pytest.raises(InvalidInput, match="invalid channel"):
         stored_channels.set_channel(control, "monitor", url)
-
-
-def test_a_watchdog_is_refused_beside_a_scheduler_that_cannot_open_it(control: Control) -> None:
-    beat = SchedulerBeat(holder="s1#1", name="s1", hostname="s1", pid=7, release="0.7.0")
-    control.store.schedulers.beat(beat, 60)
-    with pytest.raises(Refused, match="scheduler s1 runs"):
-        stored_channels.set_channel(control, "monitor", "watchdog+http://127.0.0.1/a")
