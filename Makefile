@@ -95,7 +95,7 @@ NEWEST := $(VENV)-newest
 # Under Python 3.15, hypothesis warns of its own random generator.
 NEWEST_PYTEST = SERVER_PROGRAMS=$(CURDIR)/$(NEWEST)-programs $(NEWEST)/bin/python -m pytest -q -n $(PROCESSES) --dist loadfile \
 	-W 'ignore:It looks like `register_random`'
-NEWEST_ACCEPTANCE := $(patsubst %,tests/acceptance/test_%.py,accounts administration backups broker_limits canvas client idle)
+NEWEST_ACCEPTANCE := $(patsubst %,tests/acceptance/test_%.py,accounts administration backups broker_limits canvas client idle stranded_calls)
 NEWEST_TESTS := $(NEWEST_ACCEPTANCE) tests/conformance
 
 # The second run omits the tests that do not use Postgres.

@@ -60,6 +60,14 @@ JOIN_CAUSES = {
     "": f"no value for {duration(LONG_JOIN.total_seconds())} or more",
 }
 """Why joins are reported, by the state of their runs."""
+_RELEASE_STRANDED = (
+    "while all nodes of RabbitMQ run, on one after the other:"
+    " rabbitmq-upgrade drain && rabbitmq-upgrade revive"
+)
+"""Gives each queue a new leader, which notices that the consumer is gone if its node responds.
+
+Restarting the nodes is not enough: the leader may be on that very node.
+"""
 _RENEWAL = timedelta(days=30)
 """Time before its expiry from which a certificate should be renewed."""
 
@@ -289,6 +297,23 @@ def orphaned_messages(queue: QueueName, count: int) -> Finding:
     remedy = f"flowctl queue move {queue} TASK, or flowctl queue purge {queue}"
     notice = about_queue(queue, "", text, remedy)
     return replace(notice, severity=Severity.ERROR)
+
+
+def stranded_calls(network: str, processor: str, ids: Sequence[str]) -> str:
+    """Return the sentence about interrupted calls whose messages have not returned."""
+    return (
+        f"RabbitMQ has not returned {plural(len(ids), 'interrupted call')} of "
+        f"{address_of(network, processor)}: {first_of(ids)}; {_RELEASE_STRANDED}"
+    )
+
+
+def stranded_messages(counts: Mapping[QueueName, int]) -> str:
+    """Return the sentence about unacknowledged messages that no worker holds, by queue."""
+    return (
+        f"no worker holds {plural(sum(counts.values()), 'unacknowledged message')} of "
+        f"{first_of(sorted(counts))}: a call that has not ended would wait, and one that has ended"
+        f" is not repeated; {_RELEASE_STRANDED}"
+    )
 
 
 def dead_letters(queue: QueueName, processor: str, count: int) -> Finding:

@@ -29,6 +29,7 @@ SCRIPTS = Path(f"{_PREFIX}/lib/rabbitmq/sbin" if _PREFIX else "/usr/lib/rabbitmq
 _PATH = (f"{_PREFIX}/lib/erlang/bin:" if _PREFIX else "") + "/usr/sbin:/usr/bin:/sbin:/bin"
 PASSWORD = "s3cret-canary"
 _COOKIE = "FLOWCTLTESTS"
+_LOOPBACK = "-kernel inet_dist_use_interface {127,0,0,1}"
 _PLUGINS = frozenset(
     f"rabbitmq_{name}" for name in ("prelaunch", "management", "management_agent", "web_dispatch")
 )
@@ -170,6 +171,20 @@ class RabbitServer:
     def running_nodes(self) -> int:
         """Return how many nodes of its cluster this node sees running."""
         return int(self._evaluate("length(rabbit_nodes:all_running())").strip("{ok, }\n"))
+
+    def run(self, program: str, *arguments: str) -> None:
+        """Run a command-line tool of RabbitMQ for this node."""
+        done = subprocess.run(
+            [SCRIPTS / program, *arguments],
+            env=self._environment() | {"RABBITMQ_CTL_ERL_ARGS": _LOOPBACK},
+            cwd=self.folder,
+            capture_output=True,
+            text=True,
+            timeout=180,
+            check=False,
+            **self._as,
+        )
+        assert done.returncode == 0, done.stdout + done.stderr
 
     def limit_memory(self, most: str) -> None:
         """Have the node raise its alarm where it uses more than that."""
@@ -358,7 +373,7 @@ class RabbitServer:
             "RABBITMQ_CONFIG_FILE": f"{folder}/rabbitmq.conf",
             "RABBITMQ_CONF_ENV_FILE": "/dev/null",
             "RABBITMQ_ENABLED_PLUGINS_FILE": f"{folder}/enabled_plugins",
-            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "+S 2:2 -kernel inet_dist_use_interface {127,0,0,1}",
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": f"+S 2:2 {_LOOPBACK}",
         }
 
     def _write_files(self) -> None:
@@ -396,6 +411,7 @@ class RabbitServer:
         """Make an installation without most plugins: Erlang looks for each module in all their folders."""
         installed, home = (SCRIPTS / "rabbitmq-server").resolve().parents[1], self.folder / "home"
         shutil.copytree(installed / "sbin", home / "sbin")
+        (home / "escript").symlink_to(installed / "escript")
         (home / "plugins").mkdir()
         for plugin in (installed / "plugins").iterdir():
             name = plugin.name.partition("-")[0]

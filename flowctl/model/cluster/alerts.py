@@ -19,6 +19,8 @@ METRICS: dict[str, dict[str, str]] = {
         "running": "running executors, if the concurrency is not 0",
         "failures": "calls that failed in the last minute",
         "stalled": "seconds for which its work has not moved, once that is unusually long",
+        "stranded_calls": "interrupted calls whose messages RabbitMQ has not returned",
+        "stranded_messages": "unacknowledged messages that no worker holds",
     },
     "task": {"failing_attempts": "failed attempts while most fail, and are retried or caught"},
     "network": {"unhandled": "runs that failed without a dead letter or a handler"},

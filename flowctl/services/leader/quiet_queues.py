@@ -124,7 +124,7 @@ def _beats_without_calls(model: CachedFlows, fleet: Fleet) -> Beats:
     """Return the heartbeats of the workers of each processor that has no calls to run."""
     running = {agent.name for agent in fleet.agents if agent.status is AgentStatus.RUNNING}
     excluded = {
-        (worker.network, worker.processor) for worker in fleet.workers if not _is_free(worker)
+        (worker.network, worker.processor) for worker in fleet.workers if not is_free(worker)
     }
     delaying = {
         (processor.network, processor.name)
@@ -140,7 +140,7 @@ def _beats_without_calls(model: CachedFlows, fleet: Fleet) -> Beats:
     return dict(beats)
 
 
-def _is_free(worker: Worker) -> bool:
+def is_free(worker: Worker) -> bool:
     """Return whether a worker would run the next message at once."""
     is_serving = worker.status is WorkerStatus.RUNNING and worker.executors > 0
     return is_idle(worker) or (is_serving and not worker.busy and not worker.reason)

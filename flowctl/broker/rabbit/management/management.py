@@ -261,6 +261,13 @@ class RabbitAccounts:
         )
         return {row["name"]: row["members"] for row in rows or [] if row.get("members")}
 
+    def unacknowledged(self) -> dict[str, int]:
+        """Return the queues with unacknowledged messages, and their number some seconds ago."""
+        key = "messages_unacknowledged"
+        query = {"columns": f"name,{key}", "disable_stats": "true", "enable_queue_totals": "true"}
+        rows = self._request("GET", "queues", self._vhost, json=None, **query)
+        return {row["name"]: row[key] for row in rows or [] if row.get(key)}
+
     def allow_monitoring(self, name: str) -> None:
         """Let a user read the state of the nodes, and the connections of all virtual hosts."""
         user = self._request("GET", "users", name)

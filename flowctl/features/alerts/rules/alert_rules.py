@@ -33,6 +33,10 @@ NO_PROGRESS = "no-progress"
 """The rule for stalled processors; `flowctl status` fails while one of its alerts is active."""
 SERVER_MISSING = "server-missing"
 """The same for members of the servers."""
+STRANDED_CALLS = "stranded-calls"
+"""The same for calls whose messages RabbitMQ keeps for a consumer on a node that has died."""
+STRANDED_MESSAGES = "stranded-messages"
+"""The rule for other such messages, whose calls may have ended."""
 MOST_LAG = 32 * 2**20
 """Bytes; a switch to the next file of the write-ahead log alone can add 16 MiB for a moment."""
 
@@ -50,6 +54,15 @@ DEFAULTS = (
     Rule(
         name=NO_PROGRESS, kind="processor", metric="stalled", above=0, quiet=0, severity="critical"
     ),
+    Rule(
+        name=STRANDED_CALLS,
+        kind="processor",
+        metric="stranded_calls",
+        above=0,
+        quiet=0,
+        severity="critical",
+    ),
+    Rule(name=STRANDED_MESSAGES, kind="processor", metric="stranded_messages", above=0, quiet=0),
     Rule(name="host-cpu", kind="agent", metric="cpu", above=95, hold=300),
     Rule(name="host-memory", kind="agent", metric="memory", above=95, hold=60),
     Rule(name="host-disk", kind="agent", metric="disk", above=95, hold=60, severity="critical"),

@@ -28,6 +28,7 @@ from flowctl.features.monitoring.jobs.failed_runs import FailedRunMeter
 from flowctl.features.monitoring.jobs.server_members import MemberMeter
 from flowctl.features.monitoring.jobs.stalls import StallMeter
 from flowctl.features.monitoring.jobs.stats import agent_values
+from flowctl.features.monitoring.jobs.stranded import StrandedMeter
 from flowctl.features.monitoring.rules import backup_findings
 from flowctl.features.monitoring.services import certificates, checks, task_failures
 from flowctl.features.monitoring.services.certificates import Certificate
@@ -91,6 +92,7 @@ class AlertMonitor:
         self._failed_runs = FailedRunMeter(control)
         self._failures = task_failures.FailureMeter()
         self._members = MemberMeter(control)
+        self._stranded = StrandedMeter(control)
         self._reminders = Reminders()
         self._without_work: tuple[object, Readings] = None, {}
         """The last inputs and results of `_read_flows`, if no call ran or waited."""
@@ -112,6 +114,10 @@ class AlertMonitor:
             **backup_readings(self._control.store.backups.records(), now),
             **self._members.read(snapshot.fleet.agents),
         }
+        if self._members.has_several_nodes:
+            described |= self._stranded.read(
+                snapshot, has_management=self._members.has_listed_nodes
+            )
         readings, stalls = self._read_flows(snapshot, failures, rules, active, now)
         readings |= self._readings(snapshot, now, moment)
         readings |= self._expiries(active.values(), now, moment)

@@ -35,6 +35,10 @@ class MemberMeter:
         self._surveyed_at = -inf
         self._management_at = -inf
         self._has_management = False
+        self.has_several_nodes = False
+        """Whether a survey has found more than one node of RabbitMQ."""
+        self.has_listed_nodes = False
+        """Whether the management API of RabbitMQ has listed the nodes for a survey."""
 
     def read(self, agents: Sequence[Agent]) -> Described:
         """Return the value and the text of each metric of each member."""
@@ -45,6 +49,8 @@ class MemberMeter:
         management = accounts.configured_management() if is_due else None
         survey = servers.survey(self._control, management, servers.THOROUGH, with_failover=True)
         self._surveyed_at = self._control.clock.monotonic()
+        self.has_several_nodes |= sum(member.service == RABBITMQ for member in survey.members) > 1
+        self.has_listed_nodes |= bool(survey.nodes)
         readings = dict(member_readings(survey.members, agents))
         if survey.management_error is None:
             self._has_management |= is_due

@@ -23,6 +23,8 @@ from flowctl.features.alerts.rules.alert_rules import (
     MEMBER_RULES,
     NO_PROGRESS,
     SERVER_MISSING,
+    STRANDED_CALLS,
+    STRANDED_MESSAGES,
 )
 from flowctl.features.alerts.services import alerts
 from flowctl.features.monitoring.rules import (
@@ -558,13 +560,14 @@ def _alerts(observation: Observation) -> Iterator[Finding]:
             continue
         if alert.rule in MEMBER_RULES and alert.object in checked:
             continue
-        severity = Severity.WARNING if alert.severity == "critical" else Severity.NOTICE
+        needs_attention = alert.severity == "critical" or alert.rule == STRANDED_MESSAGES
+        severity = Severity.WARNING if needs_attention else Severity.NOTICE
         kind, name = subject(alert.kind, alert.object, alert.name)
         readers = (
             row.reader for row in observation.queues or () if (kind, name) == ("queue", row.name)
         )
         # Firewalls often admit only the members to Patroni and etcd, so the leader checks those.
-        is_problem = alert.kind == "adaptor" or alert.rule == SERVER_MISSING
+        is_problem = alert.kind == "adaptor" or alert.rule in (SERVER_MISSING, STRANDED_CALLS)
         yield Finding(
             "alerts",
             Severity.ERROR if is_problem else severity,
