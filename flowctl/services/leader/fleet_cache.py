@@ -15,7 +15,7 @@ from flowctl.model.cluster.placement import Fleet
 from flowctl.services.control import Control
 
 LARGE = 100
-"""Processors from which the check for changes is worth its statements."""
+"""Processors or queues from which the check for changes is worth its statements."""
 RESTS_AFTER = 30.0
 """Seconds without a change after which a fleet rests; the planner's usual delays are shorter."""
 MAX_AGE = 60.0
@@ -40,15 +40,18 @@ class FleetCache:
         """That of `_last`, if the fleet is large."""
         self._read_at = self._changed_at = 0.0
 
-    def read(self) -> CachedFleet:
-        """Return the present fleet; the measurements of its workers may be `MAX_AGE` old."""
+    def read(self, queues: int = 0) -> CachedFleet:
+        """Return the present fleet; the measurements of its workers may be `MAX_AGE` old.
+
+        `queues` is the number of queues, if the caller has work for each after a new reading.
+        """
         last = self._last
         now = self._clock.monotonic()
         if last is not None and self._may_rest(now):
             agents, digest = self._fleets.digest()
             if digest == self._digest:
                 return CachedFleet(replace(last.fleet, agents=agents), last.reading)
-        is_large = last is not None and len(last.fleet.processors) >= LARGE
+        is_large = last is not None and max(len(last.fleet.processors), queues) >= LARGE
         fleet, present = self._fleets.with_digest() if is_large else (self._fleets.snapshot(), None)
         if present is None or present != self._digest:
             self._changed_at = now

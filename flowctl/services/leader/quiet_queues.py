@@ -28,7 +28,7 @@ Beats = dict[Key, list[datetime]]
 
 ROUNDS = 24
 """Checks within which each quiet queue has its turn."""
-LEAST = 50
+LEAST = 10
 """Quiet queues that are included in each check anyway."""
 
 
