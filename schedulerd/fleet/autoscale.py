@@ -2,7 +2,7 @@
 
 A policy computes the needed concurrency from the `Load`, and `autoscale` decides from the history
 how far to follow the policy. The queues in `QuietQueues` count as empty while their processor is
-idle.
+idle, or its workers are free and have reported nothing since the last run.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from __future__ import annotations
 import logging
 from collections import defaultdict
 from collections.abc import Sequence
+from datetime import datetime
 from itertools import chain
 
 from msgspec.structs import replace
@@ -27,7 +28,7 @@ from flowctl.planning import socket_state
 from flowctl.planning.autoscale import ScalingHistory, autoscale
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
-from flowctl.services.leader.quiet_queues import QuietQueues, awake
+from flowctl.services.leader.quiet_queues import QuietQueues, awake, is_free
 from schedulerd.fleet.extensions import Extensions, Key
 
 log = logging.getLogger(__name__)
@@ -48,6 +49,8 @@ class Autoscaler:
         self._quiet = quiet or QuietQueues()
         self._policies = policies or Extensions(POLICY, control.clock)
         self._memory: dict[Key, ScalingHistory] = {}
+        self._beats: dict[str, datetime] = {}
+        """The last heartbeat of each worker, at the previous run."""
 
     def run(self) -> int:
         """Measure and rescale; return the number of changed processors."""
@@ -66,7 +69,12 @@ class Autoscaler:
             if key in queues and name not in model.held:
                 queues[key].append(name)
         workers = self._control.store.fleet.workers()
-        active = awake(workers)
+        active = awake(
+            worker
+            for worker in workers
+            if not is_free(worker) or worker.heartbeat_at != self._beats.get(worker.name)
+        )
+        self._beats = {worker.name: worker.heartbeat_at for worker in workers}
         quiet = self._quiet.names
         depths = self._control.broker.depth(
             name

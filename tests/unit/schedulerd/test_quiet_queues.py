@@ -166,3 +166,20 @@ def test_autoscaling_measures_a_processor_as_soon_as_it_has_a_process(stand: Sta
     stand.report("p20", pid=7)
     stand.depths[QUEUE] = Depth(ready=25, consumers=1)
     assert (scaler.run(), stand.queried) == (1, {QUEUE})
+
+
+def test_autoscaling_measures_a_free_worker_only_after_a_report(stand: Stand) -> None:
+    scaler = Autoscaler(stand.control, FlowCache(stand.control), stand.reader.quiet)
+
+    def is_measured() -> bool:
+        stand.check()
+        stand.queried = set()
+        scaler.run()
+        return QUEUE in stand.queried
+
+    for _ in range(2):
+        stand.report("p20", pid=7)
+        assert [is_measured(), is_measured()] == [True, False]
+
+    stand.report("p20", pid=7, busy=1)
+    assert [is_measured(), is_measured()] == [True, True]
