@@ -57,7 +57,7 @@ POLL = 0.15
 REST = 2.0
 """The same with them."""
 REREAD_INTERVAL = 10.0
-"""Seconds between reads of unchanged assignments, for each hundred of them."""
+"""Seconds between reads of unchanged assignments, if they are small: see `reread_interval`."""
 READ_PAUSE_FACTOR = 4.0
 """Pause after reading the assignments, as a multiple of the time it took: all agents read at once.
 
@@ -284,12 +284,22 @@ class StateSync(threading.Thread):
         self._revision = revision
         self._assignments_read_at = now
         self._outage = ""
-        self._reread_after = REREAD_INTERVAL * max(1.0, len(assignments) / 100)
+        sockets = sum(len(assignment.sockets) for assignment in assignments)
+        self._reread_after = reread_interval(len(assignments), sockets)
         backup = backups[0].id if backups else ""
         self._inbox.put(AssignmentsRead(assignments, self._requested, cancelled, backup))
         ended = self._clock.monotonic()
         rested_at = self._read_after[1]
         self._read_after = (rested_at, max(ended, rested_at) + READ_PAUSE_FACTOR * (ended - now))
+
+
+def reread_interval(assignments: int, sockets: int) -> float:
+    """Return the seconds between reads without a change; a read costs time for each socket.
+
+    >>> reread_interval(1, 5), reread_interval(1, 60), reread_interval(1000, 1000)
+    (10.0, 30.0, 100.0)
+    """
+    return REREAD_INTERVAL * max(1.0, min(sockets / 20, 3.0), assignments / 100)
 
 
 def _requested_status(control: Control, name: str) -> Desired:

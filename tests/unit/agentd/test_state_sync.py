@@ -179,6 +179,11 @@ def test_assignments_are_listed_at_start_on_change_and_periodically(bench: Bench
     assert bench.turn() == has_assignments
 
 
+def test_unchanged_assignments_with_many_sockets_are_listed_twice_a_minute(bench: Bench) -> None:
+    bench.store.assignments = lambda _name: [replace(make_assignment(), sockets=(None,) * 60)]
+    assert sum(len(bench.turn()) for _ in range(4 * 60)) == 2
+
+
 def test_log_requests_are_forwarded_with_each_listing(bench: Bench) -> None:
     bench.turn()
     bench.turn()
