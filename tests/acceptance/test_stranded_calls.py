@@ -38,7 +38,7 @@ def cluster(nodes: list[RabbitServer], tmp_path: Path) -> Iterator[Cluster]:
     """A cluster that uses only the first two nodes."""
     first, second, _ = nodes
     broker = first.url.replace(f":{first.port}/", f":{first.port},127.0.0.1:{second.port}/")
-    env = {"FLOWCTL_MANAGEMENT": first.manage(), "FLOWCTL_TIME_SCALE": "0.05"}
+    env = {"FLOWCTL_MANAGEMENT": first.manage(), "FLOWCTL_TIME_SCALE": "0.1"}
     started = Cluster(tmp_path, broker=broker, env=env).start()
     yield started
     started.stop()
