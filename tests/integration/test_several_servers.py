@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import time
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from pathlib import Path
@@ -13,6 +14,7 @@ import pytest
 from flowctl.base.config.settings import load, redact
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.connect import open_broker
+from flowctl.broker.rabbit.arguments import MAJORITY
 from flowctl.broker.rabbit.management.management import RabbitAccounts
 from flowctl.errors import BrokerDenied, BrokerUnavailable, Denied, PublishFailed, StateUnavailable
 from flowctl.features.hosts.services.host_install import is_local
@@ -25,7 +27,7 @@ from tests.inbox import consume_into_inbox, outgoing, publish
 from tests.servers.ports import free_port
 from tests.servers.postgres import PostgresServer
 from tests.servers.proxy import Proxy
-from tests.servers.rabbitmq import PASSWORD
+from tests.servers.rabbitmq import PASSWORD, RabbitServer
 from tests.stores import apply, shop
 
 
@@ -99,6 +101,32 @@ def test_a_refusal_after_a_lost_connection_is_repeated_on_a_new_channel(
         broker.purge(queue)
         sent.result(180)
         broker.delete(queue, if_empty=False)
+
+
+def test_clients_stay_on_their_node_while_no_node_confirms(
+    rabbit_server: RabbitServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """So it is in a cluster that is slow or has no majority; a move would only repeat calls."""
+    monkeypatch.setattr("flowctl.broker.rabbit.majority.ROUND", 0.2)
+    monkeypatch.setattr("flowctl.broker.rabbit.majority.INTERVAL", 1.0)
+    monkeypatch.setattr("flowctl.broker.rabbit.connection.NEXT_NODE", 60.0)
+    url = listing(rabbit_server.url, rabbit_server.port, rabbit_server.port)
+    queue = f"test.{new_id()[:10]}"
+
+    with closing(open_broker(url, connect_timeout=180)) as broker:
+        broker.declare([QueueSpec(name=queue)])
+        publish(broker, queue, 1)
+        with consume_into_inbox(broker, queue):
+            links = (broker._publish_link, broker._consume_link)
+            before = [link.connection for link in links]
+            until(lambda: broker.depth([MAJORITY]), "the queue for probes exists")
+
+            with rabbit_server.stalled_queue(MAJORITY):
+                until(lambda: broker._watch.separate, "the other node is probed")
+                time.sleep(3)  # five times as long as a move takes
+                assert [link.connection for link in links] == before
+
+            until(lambda: not broker._watch.separate, "the further connection is closed")
 
 
 def test_a_wrong_password_is_reported_although_another_node_is_down(rabbit_url: str) -> None:

@@ -46,6 +46,13 @@ def is_installed() -> bool:
     return (SCRIPTS / "rabbitmq-server").exists() and shutil.which("epmd", path=_PATH) is not None
 
 
+def has_khepri() -> bool:
+    """Whether new nodes store their metadata in Khepri, as they do from release 4.2."""
+    plugins = (SCRIPTS / "rabbitmq-server").resolve().parents[1] / "plugins"
+    releases = (re.findall(r"\d+", path.name) for path in plugins.glob("rabbit-*"))
+    return any((int(major), int(minor)) >= (4, 2) for major, minor, *_ in releases)
+
+
 class RabbitServer:
     """One node; the constructor makes its folder, `start` starts it, `close` leaves nothing.
 
@@ -90,6 +97,10 @@ class RabbitServer:
         return f"amqp://flow:{PASSWORD}@127.0.0.1:{self.port}/{self._host}"
 
     @property
+    def is_running(self) -> bool:
+        return self._beam is not None and self._beam.poll() is None
+
+    @property
     def pid(self) -> int:
         assert self._beam is not None
         return self._beam.pid
@@ -118,7 +129,7 @@ class RabbitServer:
 
     def recover(self) -> None:
         """Let the node run as at first, whatever a failed test has left."""
-        if self._beam is None or self._beam.poll() is not None:
+        if not self.is_running:
             self.start()
         self.resume()
         self.limit_memory("1GB")
@@ -170,6 +181,64 @@ class RabbitServer:
     def running_nodes(self) -> int:
         """Return how many nodes of its cluster this node sees running."""
         return int(self._evaluate("length(rabbit_nodes:all_running())").strip("{ok, }\n"))
+
+    def cut_off(self) -> None:
+        """Separate the node from its peers, but not from its clients; a wrong cookie keeps it so."""
+        self._evaluate(
+            "Peers = nodes(), persistent_term:put(cut_from, Peers), "
+            "[erlang:set_cookie(N, cut) || N <- Peers], "
+            "[erlang:disconnect_node(N) || N <- Peers]"
+        )
+
+    def rejoin(self) -> None:
+        """Undo `cut_off`."""
+        self._evaluate(
+            "Peers = persistent_term:get(cut_from), "
+            "[erlang:set_cookie(N, erlang:get_cookie()) || N <- Peers], "
+            "[net_adm:ping(N) || N <- Peers]"
+        )
+
+    @contextmanager
+    def without_clients(self) -> Iterator[None]:
+        """Close the connections of all clients, and refuse new ones during a `with` block."""
+        self._evaluate(
+            "rabbit_maintenance:suspend_all_client_listeners(), "
+            "rabbit_maintenance:close_all_client_connections()"
+        )
+        try:
+            yield
+        finally:
+            self._evaluate("rabbit_maintenance:resume_all_client_listeners()")
+
+    def never_pause(self) -> None:
+        """Let the node keep its clients in a minority, as it always does with Khepri."""
+        self._evaluate("application:set_env(rabbit, cluster_partition_handling, ignore)")
+
+    @contextmanager
+    def stalled_queue(self, queue: str) -> Iterator[None]:
+        """Let a queue of this node answer nothing during a `with` block."""
+        name = f'rabbit_misc:r(<<"{self._host or "/"}">>, queue, <<"{queue}">>)'
+        process = f"element(1, amqqueue:get_pid(element(2, rabbit_amqqueue:lookup({name}))))"
+        self._evaluate(f"sys:suspend({process})")
+        try:
+            yield
+        finally:
+            self._evaluate(f"sys:resume({process})")
+
+    def is_serving(self) -> bool:
+        """Return whether the node has completed its start, and has not paused."""
+        return "true" in self._evaluate("rabbit:is_running() andalso rabbit:is_booted()")
+
+    def queue_lengths(self) -> dict[str, tuple[int, int]]:
+        """Return the ready and the unacknowledged messages of each queue, as this node has them."""
+        found = self._evaluate(
+            "[{binary_to_list(element(4, amqqueue:get_name(Q))), Ready, Unacked} "
+            "|| Q <- rabbit_amqqueue:list(), {ok, {_, #{num_ready_messages := Ready, "
+            "num_checked_out := Unacked}}, _} <- [ra:local_query("
+            "{element(1, amqqueue:get_pid(Q)), node()}, fun rabbit_fifo:overview/1)]]"
+        )
+        rows = re.findall(r'"([^"]+)",\s*(\d+),\s*(\d+)', found)
+        return {queue: (int(ready), int(unacked)) for queue, ready, unacked in rows}
 
     def limit_memory(self, most: str) -> None:
         """Have the node raise its alarm where it uses more than that."""
@@ -387,9 +456,11 @@ class RabbitServer:
     def _cluster_settings(self) -> str:
         if self._seed is None:
             return ""
+        # Release 4 joins only if the list includes the node itself.
         return (
             "cluster_formation.peer_discovery_backend = classic_config\n"
             f"cluster_formation.classic_config.nodes.1 = {self._seed._node}\n"
+            f"cluster_formation.classic_config.nodes.2 = {self._node}\n"
         )
 
     def _write_home(self) -> None:

@@ -45,7 +45,16 @@ NETWORK = "flowctl.network."
 SOCKET = "flowctl.socket."
 """Prefix of the exchanges, only for callers, to which only the queue of one socket is bound."""
 PROBE = "flowctl.probe"
-"""The name of a queue and an exchange that are never declared."""
+"""The name of a queue that is never declared, and of an exchange that leads only to `MAJORITY`."""
+MAJORITY = "flowctl._majority"
+"""The queue that confirms and drops the probes of `majority.py`; no plug can have this name."""
+MAJORITY_ARGUMENTS = {
+    "x-queue-type": "quorum",
+    "x-max-length": 0,
+    "x-overflow": "drop-head",
+    # A replica on each node, so that its majority is that of the cluster. The default is three.
+    "x-quorum-initial-group-size": 9,
+}
 LEAST_DELAY = 100
 """Milliseconds; shorter delays are rounded up to this."""
 LONGEST_DELAY = 2**32 - 1

@@ -31,6 +31,7 @@ from flowctl.broker.rabbit.channel_script import Script, run
 from flowctl.broker.rabbit.connection import RabbitConnection
 from flowctl.broker.rabbit.consume import RabbitSubscription
 from flowctl.broker.rabbit.loop import Loop
+from flowctl.broker.rabbit.majority import MajorityWatch
 from flowctl.broker.rabbit.ordered_queues import OrderedQueues
 from flowctl.broker.rabbit.publish import PendingMessage, Publisher, encode_messages
 from flowctl.broker.rabbit.read import forward_properties
@@ -83,14 +84,16 @@ class RabbitBroker:
         self._connect_timeout = connect_timeout
         name = name or f"flowctl-{new_id()[-8:]}"
         self._redacted_url = redact(url)
+        nodes = nodes_of(url)
+        order = list(range(len(nodes)))
         parameters = [
-            [parameters_of(node, f"{name} {use}") for node in nodes_of(url)]
+            [parameters_of(node, f"{name} {use}") for node in nodes]
             for use in ("publish", "consume", "admin")
         ]
         self._loop = Loop(name)
         publish, consume, administer = (
-            partial(RabbitConnection, self._loop, nodes, self._redacted_url, passwords)
-            for nodes in parameters
+            partial(RabbitConnection, self._loop, of_use, self._redacted_url, passwords, order)
+            for of_use in parameters
         )
         self._publish_link = publish()
         self._consume_link = consume()
@@ -101,6 +104,18 @@ class RabbitBroker:
         self._subscriptions: list[RabbitSubscription] = []
         self._known_queues: set[QueueName] = set()
         self._closed = Event()
+        self._watch = MajorityWatch(
+            self._loop,
+            order,
+            links=self._links,
+            publishing=self._publish_link,
+            connect=lambda node: RabbitConnection(
+                self._loop, parameters[0], redact(nodes[node]), passwords, [node]
+            ),
+            by_network=self._topology.by_network,
+        )
+        if len(nodes) > 1:
+            self._loop.call(self._watch.start)
 
     def declare(self, queues: Iterable[QueueSpec]) -> None:
         """Make sure that these queues exist as described.
@@ -356,12 +371,16 @@ class RabbitBroker:
         self._closed.set()
         for subscription in list(self._subscriptions):
             subscription.close()
+        self._loop.call(self._watch.stop)
         self._drain()
-        for link in (self._publish_link, self._consume_link, self._admin_link.present):
+        for link in (*self._links(), *self._watch.separate.values()):
             done = Event()
             self._loop.call(lambda link=link, done=done: link.close(done.set))  # type: ignore[misc]
             done.wait(DRAIN)
         self._loop.close()
+
+    def _links(self) -> tuple[RabbitConnection, ...]:
+        return self._publish_link, self._consume_link, self._admin_link.present
 
     def _drain(self) -> None:
         """Wait a moment for pending publishes, then fail the remaining ones."""

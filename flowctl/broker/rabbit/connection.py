@@ -4,6 +4,7 @@ Only its loop's thread uses it, except for `wait`. A hung broker closes no socke
 detected: RabbitMQ sends something at least every half heartbeat, even during an alarm.
 
 Of several nodes, the first that answers is used. A silent one delays the next by `NEXT_NODE` only.
+Connections that share an `order` of the nodes all avoid the node that one of them has lost.
 """
 
 from __future__ import annotations
@@ -58,12 +59,16 @@ _log = logging.getLogger(__name__)
 class RabbitConnection:
     """One connection; `on_up` and `on_down` are called in the loop's thread."""
 
+    node: int | None = None
+    """The index of the node of the open connection."""
+
     def __init__(
         self,
         loop: Loop,
         nodes: Sequence[pika.URLParameters],
         redacted_url: str,
         passwords: Candidates = tuple,
+        order: list[int] | None = None,
     ) -> None:
         self.connection: Any = None
         """The open connection, or None."""
@@ -74,13 +79,14 @@ class RabbitConnection:
         self.on_blocked: list[Callable[[], None]] = []
         self._loop = loop
         self._nodes = list(nodes)
+        self._order = order or list(range(len(nodes)))
         self._redacted_url = redacted_url
         self._passwords = passwords
         self._passwords_left: list[str] = []
         """Passwords to try at once if the broker refuses this round of attempts."""
         self._clock: Clock = SystemClock()
-        self._attempts: list[tuple[Any, pika.URLParameters]] = []
-        self._untried: list[pika.URLParameters] = []
+        self._attempts: list[tuple[Any, int]] = []
+        self._untried: list[int] = []
         self._refusal: ConnectionLoss | None = None
         """Why a node denied access in this round; it is reported rather than an outage."""
         self._timer: Any = None
@@ -88,8 +94,7 @@ class RabbitConnection:
         self._is_opened = False
         self._loss = ConnectionLoss("not connected yet")
         self._failures = 0
-        self._since = self._clock.monotonic()
-        self._round_began = self._since
+        self._since = self._round_began = self._clock.monotonic()
         self._received = (0, 0.0)
         """The number of received bytes, and when it was last seen to change."""
         self._decided = Event()
@@ -129,7 +134,7 @@ class RabbitConnection:
     @property
     def has_other_nodes(self) -> bool:
         """Whether the URL names several nodes."""
-        return len(self._nodes) > 1
+        return len(self._order) > 1
 
     def hurry(self) -> float:
         """Try to connect now, without a pause; return the seconds since these attempts began."""
@@ -183,7 +188,7 @@ class RabbitConnection:
                 if isinstance(node.credentials, pika.PlainCredentials):
                     node.credentials.password = password
         if self._is_opened:
-            self._untried = list(self._nodes)
+            self._untried = list(self._order)
             self._refusal = None
             self._try_node()
 
@@ -192,7 +197,7 @@ class RabbitConnection:
         node = self._untried.pop(0)
         self._next_node = self._loop.later(NEXT_NODE, self._try_node) if self._untried else None
         attempt = Connection(
-            node,
+            self._nodes[node],
             self._loop.io,
             on_open_callback=self._on_opened,
             on_open_error_callback=self._on_open_failed,
@@ -200,7 +205,7 @@ class RabbitConnection:
         )
         self._attempts.append((attempt, node))
 
-    def _take(self, connection: Any) -> pika.URLParameters | None:
+    def _take(self, connection: Any) -> int | None:
         """End an attempt and return its node; None if it was abandoned before."""
         for number, (attempt, node) in enumerate(self._attempts):
             if attempt is connection:
@@ -225,9 +230,8 @@ class RabbitConnection:
             connection.close()
             return
         self._abandon()
-        # If this connection is lost, its node is the least likely one to answer.
-        self._nodes = [*(other for other in self._nodes if other is not node), node]
         self.connection = connection
+        self.node = node
         self.blocked = ""
         self._since = self._clock.monotonic()
         self._received = (-1, self._since)
@@ -257,7 +261,10 @@ class RabbitConnection:
     def _on_closed(self, connection: Any, error: BaseException) -> None:
         if connection is not self.connection:
             return
-        self.connection = None
+        if self._is_opened:
+            # The node of a lost connection is the least likely one to answer.
+            self._order.sort(key=lambda node: node == self.node)
+        self.connection = self.node = None
         self.blocked = ""
         self._decided.clear()
         if self._clock.monotonic() - self._since > STABLE_AFTER:

@@ -6,7 +6,7 @@ header of that message, and announces the alarm instead of confirming.
 
 `refusals` finds the permissions that an account lacks, by trying each operation. `by_network` means
 that the account may use only the exchanges of networks, not the default exchange. Its byte goes to
-a missing exchange, and the error "not found" takes the place of the confirmation.
+the exchange `PROBE`. If that is missing, the error "not found" takes the place of the confirmation.
 """
 
 from __future__ import annotations

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
+from flowctl.base.config.addresses import nodes_of
 from flowctl.base.text.formatting import plural
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.placement import Fleet
@@ -79,11 +80,12 @@ def at_broker(control: Control, management: str) -> Iterator[Finding]:
 
     limits = RabbitAccounts(control.settings.broker, management, _TIMEOUT).limits()
     fleet = control.store.fleet.snapshot()
+    has_several_nodes = len(nodes_of(control.settings.broker)) > 1
     needs = {
         # With one scheduler and one command.
         "connections": AT_BROKER * (most_workers(fleet) + _agents(fleet) + 2),
-        # With `flowctl.lost`.
-        "queues": len(queues.model_queue_names(control)) + 1,
+        # With `flowctl.lost`, and `flowctl._majority` for several nodes.
+        "queues": len(queues.model_queue_names(control)) + 1 + has_several_nodes,
     }
     for noun, needed in needs.items():
         if (limit := limits.get(f"max-{noun}")) is not None:
