@@ -62,6 +62,8 @@ MAX_EMITTED = 256 * 1024
 _REOPEN = 0.2
 _LAST_ATTEMPT = 0.5
 """Seconds for which an impatient batch waits for its attempt to connect."""
+_FIRST_CONFIRM = 2.0
+"""Seconds for which a new connection does not count as silent."""
 _SLOWEST = 200_000
 """Bytes per second for which the time of an impatient batch is extended."""
 ELECTION = 15.0
@@ -212,6 +214,7 @@ class Publisher:
         self._ready = False
         self._accepted = False
         """Whether this connection has published: only then the broker announces an alarm on it."""
+        self._usable_since = 0.0
         self._down_since: float | None = None
         """The monotonic time since which impatient batches have found the broker unusable."""
         self._overdue: set[PublishBatch] = set()
@@ -305,11 +308,15 @@ class Publisher:
         if wait.batch.future.done():
             return
         age = self._clock.monotonic() - wait.began
-        is_silent = self._is_usable and self._confirms == wait.confirms and age >= wait.silence
+        had_time = (
+            self._is_usable and self._clock.monotonic() - self._usable_since >= _FIRST_CONFIRM
+        )
+        is_silent = had_time and self._confirms == wait.confirms and age >= wait.silence
         pause = wait.timeout - age
         if is_silent or not self._is_usable:
             pause = min(pause, self._bridge_outage(wait))
-        elif age < wait.silence:
+        # Also while connecting: the first node of a new sender may be one that is cut off.
+        if age < wait.silence:
             pause = min(pause, wait.silence - age, BRIDGED / 2)
         if pause > 0:
             wait.batch.timer = self._loop.later(pause, lambda: self._review(wait))
@@ -355,6 +362,7 @@ class Publisher:
 
     def _resume(self) -> None:
         if self._is_usable:
+            self._usable_since = self._clock.monotonic()
             self._down_since = None
             self._overdue.clear()
             self._pump()
