@@ -12,6 +12,8 @@ from pathlib import Path
 from flowctl import App
 
 LEDGER = "/var/tmp/ledger"
+HOLD = "/run/hold-calls"
+"""No call ends on a host that has this file; a boot removes it."""
 CONCURRENCY = 3
 _LARGE = 2_000_000
 _SENDS = 6
@@ -40,6 +42,8 @@ def _work(task: str, text: str) -> None:
     with Path(LEDGER).open("a") as ledger:
         ledger.write(f"{task} {summary(text)}\n")
     time.sleep(6 if is_long(task, int(text.split()[0])) else 0.1)
+    while Path(HOLD).exists():
+        time.sleep(0.1)
 
 
 @app.task(processor="first")

@@ -10,9 +10,10 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from tests import missing_calls
 from tests.bare_hosts import ledger_app
 from tests.bare_hosts.administrator import SERVERS_HOST, Administrator, show
-from tests.bare_hosts.ledger_app import LEDGER, is_long, summary, text_of
+from tests.bare_hosts.ledger_app import HOLD, LEDGER, is_long, summary, text_of
 from tests.bare_hosts.machines import ADMIN
 from tests.cluster import TIMEOUT, until
 
@@ -27,6 +28,10 @@ done
 _RESULTS = """
 SELECT call.run_id, call.status, convert_from(result.body, 'UTF8')
 FROM call LEFT JOIN result ON result.call_id = call.id WHERE call.socket LIKE '%measure'
+"""
+_QUEUES = """
+rabbitmqctl --silent list_queues --vhost=flowctl name messages_ready messages_unacknowledged consumers leader
+rabbitmqctl --silent list_consumers --vhost=flowctl queue_name channel_pid prefetch_count activity_status
 """
 _LONGEST_PAUSE = """
 SELECT max(pause) / 1e6 FROM (
@@ -133,6 +138,17 @@ class Load:
 
         until(has_begun, f"a long call begins on {host}", pause=0.5)
 
+    def occupy(self, host: str) -> None:
+        """Keep all executors of a host in their calls until its next boot, while more calls arrive."""
+        self._site.sh(host, f"touch {HOLD}")
+        are_busy = f"""
+            SELECT bool_and(busy = executors) FROM worker WHERE agent = '{host}' AND status = 'running'
+        """
+        until(lambda: self._query(are_busy) == "t", f"all executors of {host} are busy", pause=1)
+
+        expected = len(self._accepted()) + 10
+        until(lambda: len(self._accepted()) >= expected, "further calls are accepted", pause=1)
+
     def _runs_on(self, host: str) -> list[str]:
         """Return the lines of a host's ledger that belong to the latest `running`."""
         return self._latest(self._site.sh(host, f"[ ! -e {LEDGER} ] || cat {LEDGER}"))
@@ -158,7 +174,7 @@ class Load:
             f"{len(accepted)} calls from {processes} processes: "
             f"{len(refused)} refused, {len(lost)} lost, {len(repeated)} repeated"
         )
-        assert lost == set()
+        assert not lost, self._report(lost)
         assert allows_refusals or refused == {}
         assert allows_repeats or repeated == []
         # A send that failed may have arrived.
@@ -166,6 +182,21 @@ class Load:
         results = self._results()
         for number, run_id in accepted.items():
             assert results[run_id] == [("finished", f'"{summary(text_of(number) + "+")}"')]
+
+    def _report(self, lost: set[str]) -> str:
+        """Return where each of these runs is."""
+        lines = [(host, line) for host in self._site.hosts for line in self._runs_on(host)]
+        lines += [("a destroyed host", line) for line in self._destroyed_ledgers]
+        ledgers = {
+            run: [f"{line} on {host}" for host, line in lines if int(line.split()[1]) == number]
+            for number, run in self._accepted().items()
+            if run in lost
+        }
+
+        done = self._site.run(self.database_host, "sh", "-c", _QUEUES)
+        queues = ["name, ready, unacknowledged, consumers, leader; then the consumers"]
+        queues += (done.stdout + done.stderr).splitlines()
+        return missing_calls.report(ledgers, self._query, queues)
 
     def _sends(self, *, everything: bool = False) -> dict[int, tuple[str, str]]:
         lines = (self._folder / "sends").read_text().split("\n")[:-1]

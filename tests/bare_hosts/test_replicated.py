@@ -6,6 +6,7 @@ The tests are one story for each release of Debian, with the commands of the man
 from __future__ import annotations
 
 import json
+import os
 import re
 import signal
 import time
@@ -189,6 +190,24 @@ def test_the_primary_loses_power_during_large_writes(site: Site, outages: Outage
     with outages.of(title, [host], write_and_cut_power) as outage:
         outages.await_failover(outage, host)
         site.power_on(host)
+
+
+@pytest.mark.parametrize("_round", range(int(os.environ.get("POWER_CUTS", "1"))))
+def test_the_primary_loses_power_while_its_workers_are_busy(
+    site: Site, admin: Administrator, load: Load, _round: int
+) -> None:
+    admin.await_balance(MEMBERS, EXECUTORS)
+    host = primary(site, MEMBERS)
+    load.database_host = others(host)[0]
+
+    with load.running(allows_refusals=True, allows_repeats=True):
+        load.occupy(host)
+        site.cut_power(host)
+        try:
+            load.await_new_result(timeout=2 * LONGEST_PAUSE)
+        finally:
+            site.power_on(host)
+        await_health(admin, MEMBERS)
 
 
 def test_all_lose_power_and_three_return(site: Site, outages: Outages) -> None:
