@@ -11,6 +11,7 @@ import tempfile
 from itertools import product
 from pathlib import Path
 
+from tests.chaos import nodes
 from tests.chaos.awaited import CALLS
 from tests.chaos.canvases import CANVASES
 from tests.chaos.ingest import INGEST
@@ -39,11 +40,22 @@ def main() -> int:
     parser.add_argument("--seconds", type=float, default=60)
     parser.add_argument("--count", type=int, help="instead of seconds: until so many were accepted")
     parser.add_argument("--seed", type=int, default=random.randrange(10_000))
-    parser.add_argument("--mode", choices=MODES, help="default: messages, then partitions")
+    parser.add_argument(
+        "--mode", choices=[*MODES, "nodes"], help="default: messages, then partitions"
+    )
     parser.add_argument("--rate", type=float, help="messages, canvases or pairs a second")
     parser.add_argument("--pause", type=float, default=2.0, help="seconds between kills")
     parser.add_argument("--pair", choices=PAIRS, action="append")
+    parser.add_argument("--python", type=Path, help="for nodes: run the flowctl of this Python")
     options = parser.parse_args()
+    if options.mode == "nodes":
+        count, rate = options.count or nodes.COUNT, options.rate or nodes.RATE
+        python = options.python and options.python.absolute()
+        print(f"nodes: {count}, seed {options.seed}", flush=True)
+        with tempfile.TemporaryDirectory() as home:
+            nodes.run(Path(home), seed=options.seed, count=count, rate=rate, python=python)
+        return 0
+
     bad = False
     seconds = options.seconds if options.count is None else math.inf
     modes = [options.mode] if options.mode else ["messages", "partitions"]

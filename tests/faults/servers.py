@@ -30,13 +30,9 @@ def postgres(
 
 
 @contextmanager
-def rabbit(
-    *, parent: Path | None = None, seed: RabbitServer | None = None, settings: str = ""
-) -> Iterator[RabbitServer]:
-    """Yield a running node, which has joined the cluster of `seed`."""
-    with closing(
-        RabbitServer(address="0.0.0.0", parent=parent, seed=seed, settings=settings)
-    ) as server:
+def rabbit(*, parent: Path | None = None, settings: str = "") -> Iterator[RabbitServer]:
+    """Yield a running node."""
+    with closing(RabbitServer(address="0.0.0.0", parent=parent, settings=settings)) as server:
         server.start()
         yield server
 

@@ -15,19 +15,14 @@ from tests.faults.hosts import drop_packets
 from tests.faults.scenario import open_site
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
+from tests.servers.rabbitmq_nodes import three_nodes
 
 
 @pytest.fixture
 def nodes() -> Iterator[list[RabbitServer]]:
     """A RabbitMQ cluster of three nodes, configured as docs/reference/servers.md recommends."""
-    settings = "cluster_partition_handling = pause_minority\nnet_ticktime = 20\n"
-    with ExitStack() as stack:
-        first = stack.enter_context(servers.rabbit(settings=settings))
-        others = [
-            stack.enter_context(servers.rabbit(seed=first, settings=settings)) for _ in range(2)
-        ]
-        assert first.running_nodes() == 3
-        yield [first, *others]
+    with three_nodes("0.0.0.0") as started:
+        yield started
 
 
 def clients(node: RabbitServer) -> int:

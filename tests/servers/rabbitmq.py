@@ -168,6 +168,10 @@ class RabbitServer:
         found = "length([N || {N, leader} <- ets:tab2list(ra_state)])"
         return int(self._evaluate(found).strip("{ok, }\n"))
 
+    def leads(self, queue: str) -> bool:
+        """Return whether this node leads a queue of the first virtual host."""
+        return "leader" in self._evaluate(f"ets:lookup(ra_state, '%2F_{queue}')")
+
     def subscription_requests(self) -> int:
         """Return the requests to consume or to cancel since the first call of this method."""
         expression = (
