@@ -16,10 +16,10 @@ from tests.servers.rabbitmq_nodes import await_all, three_nodes
 
 COUNT = 2000
 LONGEST = 5.0
-RATE = 15.0
-"""Calls a second. The executors can do 14, so the workers are full and a backlog grows."""
+RATE = 11.0
+"""Calls a second. The executors can do 9.6, so the workers are full and a backlog grows."""
 PROCESSORS = {
-    name: Processor(12, [f"{name}_{number}" for number in range(4)]) for name in ("a", "b", "c")
+    name: Processor(8, [f"{name}_{number}" for number in range(4)]) for name in ("a", "b", "c")
 }
 
 
