@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from math import inf
 
 from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.joins import is_gathered
 from agentd.worker.commit.long_calls import CLAIMED_AFTER
 from agentd.worker.executors.batch_manager import OVERDUE
+from agentd.worker.executors.executor import EndedCall
 from agentd.worker.executors.sides import Sides
 from agentd.worker.intake.admission import Admission
 from agentd.worker.intake.consumer import GATHERS, MAX_GATHERED, Consumer, Tag, Windows
@@ -49,6 +50,17 @@ class PrefetchControl:
         self._counted = 0
         self._has_claims = False
         self._has_stuck_gathers = False
+
+    def note_received(self, calls: Iterable[ActiveCall]) -> None:
+        """Count calls against the turns of their queues."""
+        for call in calls if self.holding.singly else ():
+            self._consumer.turns.note_received(call.route.queue)
+
+    def note_ended(self, ended: Iterable[EndedCall]) -> None:
+        """Count how long calls took."""
+        for call, outcome in ended if self.holding.singly else ():
+            self._consumer.turns.note_ended(call.route.queue, outcome.duration)
+        self.note_change()
 
     def note_change(self) -> None:
         """Note that calls have arrived, started or ended."""
@@ -119,6 +131,8 @@ class PrefetchControl:
         )
 
         holding = decide(load, stable.recent, self.holding)
+        if not holding.singly:  # in bulk, the queues get equal shares
+            self._consumer.turns.clear()
         self._counted = stable.recent.count
         self._has_stuck_gathers = bool(holding.stuck_for) and (
             self._has_stuck_gathers or has_gathered

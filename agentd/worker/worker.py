@@ -414,6 +414,7 @@ class Worker:
             self._in_flight |= {key_of(call.message): call for call, _ in triaged.unreadable}
             self._commit_unrun((), triaged.unreadable)
         self._in_flight |= triaged.calls
+        self._prefetch.note_received(triaged.calls.values())
         self._admit(triaged.calls.values())
 
     def _run_taken(self, taken: Sequence[TakenCall]) -> None:
@@ -532,10 +533,10 @@ class Worker:
     def _commit(self, ended: Sequence[EndedCall]) -> None:
         failures = [outcome for _, outcome in ended if outcome.failure]
         self._reporter.count(len(ended), failed=len(failures))
+        self._prefetch.note_ended(ended)
         commits = [commit_of(call, outcome) for call, outcome in ended]
         linger = self._executors.linger(commits, self._admission.waiting)
         self._committer.commit(commits, self._lingering.seconds(commits, linger))
-        self._prefetch.note_change()
 
     def _on_yielded(self, call: ActiveCall) -> None:
         self._value_transfers.pass_on_yielded(call, partial(self._committer.stream, call))

@@ -153,6 +153,8 @@ class Broken(Struct, frozen=True, kw_only=True):
 class Subscription(Protocol):
     """A consumer of some queues. All methods may be called from any thread."""
 
+    mark_of: Callable[[QueueName], float]
+    """Orders the queues with messages: the lowest gets the next place, and equal ones rotate."""
     on_blocking: Callable[[Sequence[tuple[int, int]]], None] | None
     """Gets the tags of deliveries that must be settled before others can return to their queue.
 

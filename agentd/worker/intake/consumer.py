@@ -23,6 +23,7 @@ from typing import NamedTuple
 
 from msgspec import structs
 
+from agentd.worker.intake.task_turns import TaskTurns
 from flowctl.base.clock import Clock, within
 from flowctl.broker.base import Broken, Broker, Delivery, Subscription
 from flowctl.model.addresses import QueueName, whole_queue
@@ -81,6 +82,7 @@ class Consumer:
         receive: Receive,
         on_state: Callable[[bool, str], None],
     ) -> None:
+        self.turns = TaskTurns()
         self.on_blocking: Callable[[Sequence[Tag]], None] = lambda _tags: None
         """See `Subscription.on_blocking`."""
         self._broker = broker
@@ -138,6 +140,7 @@ class Consumer:
                 on_state=None if number else self._on_state,
                 name=self._name,
             )
+        subscription.mark_of = self.turns.mark_of
         subscription.on_blocking = partial(self._on_blocking_in, number)
         if parts:  # their first sender may still be creating them
             subscription.add(parts)

@@ -38,6 +38,7 @@ class EmbeddedSubscription:
         self.number = number
         self.on_delivery = on_delivery
         self.on_state: OnState | None = None
+        self.mark_of: Callable[[QueueName], float] = lambda _queue: 0.0
         self.on_blocking: Callable[[Sequence[Tag]], None] | None = None
         """Never called: each message returns on its own."""
         self.prefetch = 0
@@ -327,7 +328,8 @@ class Consumers:
             subscription.may_have_messages = not capacity
             subscription.is_reserving = True
             self._rotation += 1
-        reserved = rows.reserve(tx, self.session, subscription.number, capacity, self._rotation)
+        order = self._rotation, subscription.mark_of
+        reserved = rows.reserve(tx, self.session, subscription.number, capacity, *order)
         tx.flush()
         if reserved:
             full = len(reserved) == capacity

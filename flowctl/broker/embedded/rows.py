@@ -166,11 +166,17 @@ def insert_held(tx: Transaction, session: int, row: int, queue: QueueRow, new: N
 
 
 def reserve(
-    tx: Transaction, session: int, number: int, remaining: int, rotation: int
+    tx: Transaction,
+    session: int,
+    number: int,
+    remaining: int,
+    rotation: int,
+    mark_of: Callable[[QueueName], float] = lambda _queue: 0.0,
 ) -> list[ReservedMessage]:
     """Reserve up to `remaining` messages for a consumer, equally from its queues, oldest first.
 
-    `number` is the consumer within its session. `rotation` selects the first queue.
+    `number` is the consumer within its session. Queues with a lower mark go first, and
+    `rotation` selects the first of equal ones.
     """
     queues = tx.execute(
         "SELECT q.id, q.name FROM consumer c JOIN queue q ON q.id = c.queue"
@@ -178,7 +184,7 @@ def reserve(
         (session, number),
     ).fetchall()
     rotation = rotation % len(queues) if queues else 0
-    queues = queues[rotation:] + queues[:rotation]
+    queues = sorted(queues[rotation:] + queues[:rotation], key=lambda queue: mark_of(queue[1]))
     reserved: list[ReservedMessage] = []
     while queues and remaining:
         share = max(1, remaining // len(queues))

@@ -70,6 +70,7 @@ class RabbitSubscription:
         self.closed = False
         self.lookups = QueueLookups(loop, topology, self._on_found, self._notify)
         self.received = Received(self._unacked)
+        self.mark_of: Callable[[QueueName], float] = lambda _queue: 0.0
         self.on_blocking: Callable[[_Tags], None] | None = None
         self._loop = loop
         self._link = link
@@ -83,7 +84,7 @@ class RabbitSubscription:
         self._generation = 0
         self._serials = count(1)
         self._is_lost = False
-        self._turns = Turns()
+        self._turns = self._new_turns()
         self._channels: dict[ConsumerChannel, None] = {}
         """Those that are not retired; the one that was used last is last."""
         self._retired: set[ConsumerChannel] = set()
@@ -155,6 +156,9 @@ class RabbitSubscription:
         channels = (*self._channels, *self._retired)
         return [fetched.delivery for channel in channels for fetched in channel.unacked.values()]
 
+    def _new_turns(self) -> Turns:
+        return Turns(lambda queue: self.mark_of(queue))
+
     # The connection and the queues
 
     def _on_up(self, connection: Any) -> None:
@@ -182,7 +186,7 @@ class RabbitSubscription:
 
         self._connection = None
         self.lookups.restart(None)
-        self._turns = Turns()
+        self._turns = self._new_turns()
         self._passed.clear()
         for channel in (*self._channels, *self._retired):
             channel.passed.clear()

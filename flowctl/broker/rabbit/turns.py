@@ -8,7 +8,7 @@ If calls take time, messages are fetched *singly*, so that each can be returned 
 - With a place for each queue of the rotation, each gets a further consumer with a prefetch of 1.
   So a steady task costs only its acknowledgements.
 - With fewer places, the queues take turns by `basic.get`, whose answer counts the rest.
-- While other queues wait, a consumer ends with its call, and its queue goes to the back.
+- If it is another queue's turn, a consumer ends with its call, and its queue goes to the back.
 
 Otherwise a queue gets a consumer for all places that the others leave, or for its equal share. The
 sum may exceed the prefetch; the subscription returns what then waits for too long.
@@ -16,7 +16,7 @@ sum may exceed the prefetch; the subscription returns what then waits for too lo
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import NamedTuple
 
 from flowctl.broker.rabbit.consumer_channel import QueueConsumer
@@ -58,7 +58,8 @@ class Room(NamedTuple):
 class Turns:
     """The queues that can be consumed; each has credit, or is asked, rotating or unwatched."""
 
-    def __init__(self) -> None:
+    def __init__(self, mark_of: Callable[[QueueName], float]) -> None:
+        self._mark_of = mark_of
         self.consumers: dict[QueueName, list[QueueConsumer]] = {}
         self.rotation: dict[QueueName, None] = {}
         """In the order of their next turn."""
@@ -109,8 +110,9 @@ class Turns:
         if not room.singly:
             return consumer.prefetch >= granted // _SMALL
 
-        has_rivals = bool(self.rotation.keys() - {consumer.queue} or self._asked)
-        return consumer.prefetch == 1 and not has_rivals
+        mark = self._mark_of(consumer.queue)
+        rivals = self.rotation.keys() - {consumer.queue}
+        return consumer.prefetch == 1 and all(mark < self._mark_of(queue) for queue in rivals)
 
     def end_turn(self, consumer: QueueConsumer) -> None:
         """Note that a consumer was cancelled instead; its queue goes to the back."""
@@ -146,7 +148,7 @@ class Turns:
         for queue in waiting:
             if self._credit(queue):
                 del self.rotation[queue]
-        waiting = [queue for queue in waiting if queue in self.rotation]
+        waiting = sorted(filter(self.rotation.__contains__, waiting), key=self._mark_of)
 
         requests = []
         for queue in waiting[: max(0, free)]:
