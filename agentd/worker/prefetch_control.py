@@ -22,6 +22,7 @@ from flowctl.model.cluster.placement import Assignment
 
 _RATE_SECONDS = 0.5
 """Seconds of a rate for which calls are held; the worker decides at least so often."""
+_FEW = 2
 _HELD = "held"
 """Counts as the lane of calls that were taken from the database."""
 
@@ -50,6 +51,11 @@ class PrefetchControl:
         self._counted = 0
         self._has_claims = False
         self._has_stuck_gathers = False
+
+    @property
+    def may_linger(self) -> bool:
+        """Whether enough calls are held that the next can be fetched after a later commit."""
+        return not self.holding.singly or len(self._admission.waiting) > _FEW
 
     def note_received(self, calls: Iterable[ActiveCall]) -> None:
         """Count calls against the turns of their queues."""

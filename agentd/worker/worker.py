@@ -535,7 +535,8 @@ class Worker:
         self._reporter.count(len(ended), failed=len(failures))
         self._prefetch.note_ended(ended)
         commits = [commit_of(call, outcome) for call, outcome in ended]
-        linger = self._executors.linger(commits, self._admission.waiting)
+        waiting = self._admission.waiting
+        linger = self._executors.linger(commits, waiting) if self._prefetch.may_linger else 0.0
         self._committer.commit(commits, self._lingering.seconds(commits, linger))
 
     def _on_yielded(self, call: ActiveCall) -> None:

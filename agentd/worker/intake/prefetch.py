@@ -9,6 +9,7 @@ says nothing about the next batch. With four slots:
 
     recent calls         spare calls   fetched
     none, or of 2 s      0             singly
+    of 0.5 s             1             singly
     of 0.1 s             2             singly
     of 1 ms              about 780     in bulk
 
@@ -28,7 +29,7 @@ from typing import NamedTuple
 from agentd.worker.intake.pace import MEASURED, OVERHEAD, RECENT, RecentEnds, seconds_to_hold
 
 LONG = 0.3
-"""Duration from which the time to fetch the next call afterwards does not matter."""
+"""Seconds after which a running call is not expected to end soon."""
 SHARED_LONG = 1.2
 """The same in executors with many calls. Their calls often end together."""
 PATIENCE = 0.05
@@ -38,6 +39,8 @@ MAX_SINGLY = 128
 """Largest prefetch, and most recent calls, with which calls are fetched singly."""
 TAKEN_SECONDS = 0.05
 """Seconds of held calls per slot that are taken ahead; other partitions may wait for them."""
+_SOON = 0.15
+"""If a slot becomes free so often, in seconds, one spare call is held however long calls take."""
 _GROWTH = 4
 """Spare calls that one recent call justifies."""
 _REVIEW = 0.1
@@ -120,7 +123,7 @@ def decide(load: Load, recent: RecentEnds, before: Holding) -> Holding:
 def _spare_calls(load: Load, mean: float, ended: int, before: int) -> int:
     """Return the spare calls if `ended` recent calls took `mean` seconds each."""
     slots = load.slots
-    has_one = mean < (1.5 * LONG if before else LONG)
+    has_one = mean < max(LONG, slots * _SOON) * (1.5 if before else 1)
     spare = max(int(slots * seconds_to_hold(mean) / mean), int(has_one))
     spare = min(spare, _GROWTH * ended if ended >= MEASURED else 1, max(0, MAX_PREFETCH - slots))
 
