@@ -7,6 +7,8 @@ from dataclasses import dataclass
 
 RECENT = 0.4
 """Seconds for which `RecentEnds` counts a call."""
+LONGEST_COUNTED = 1.2
+"""Seconds; the end of one long call among many short ones must not look like a change of pace."""
 AHEAD_SECONDS = 0.01
 """Seconds of work that may be queued in one executor behind the running call."""
 COMMIT_BATCH = 16
@@ -54,12 +56,12 @@ class RecentEnds:
     def __init__(self) -> None:
         self.count = 0
         self.seconds = 0.0
-        """How long they ran, each counted up to `RECENT`."""
+        """How long they ran, on average up to `LONGEST_COUNTED`."""
         self._groups: deque[tuple[float, int, float]] = deque()
 
     def add(self, durations: list[float], now: float) -> None:
         """Count calls that have just ended."""
-        seconds = min(sum(durations), RECENT * len(durations))
+        seconds = min(sum(durations), LONGEST_COUNTED * len(durations))
         self._groups.append((now, len(durations), seconds))
         self.count += len(durations)
         self.seconds += seconds

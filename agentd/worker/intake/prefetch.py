@@ -107,7 +107,8 @@ def decide(load: Load, recent: RecentEnds, before: Holding) -> Holding:
 
     # Here and in `_spare_calls`, two limits keep a steady load from changing back and forth.
     is_short = spare > (2 if before.singly else 1) * slots
-    is_surplus = is_full and load.waiting > 2 * spare and now - load.waiting_since >= PATIENCE
+    patience = _SOON if load.waiting == 1 and not is_stuck else PATIENCE
+    is_surplus = is_full and load.waiting > 2 * spare and now - load.waiting_since >= patience
     taken_ahead = slots * int(TAKEN_SECONDS / mean)
     return Holding(
         slots,

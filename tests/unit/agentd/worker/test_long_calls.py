@@ -43,3 +43,14 @@ def test_a_check_of_beat_is_shown_only_if_it_is_stuck() -> None:
     check.start(100.0, NOW)
     long_calls = LongCalls("w", SystemClock())
     assert [len(long_calls.due([check], now)[0]) for now in (109.0, 131.0)] == [0, 1]
+
+
+def test_a_call_that_blocks_a_return_is_shown_and_claimed_at_once() -> None:
+    long_calls, running, waiting = LongCalls("w", SystemClock()), item(route()), item(route())
+    running.start(100.0, NOW)
+
+    begun, claims = long_calls.claim_now([running, waiting])
+
+    assert ([record.status for record in begun], len(claims)) == ([CallStatus.RUNNING], 1)
+    assert claims[0][0] is running
+    assert long_calls.claim_now([running]) == ([], [])

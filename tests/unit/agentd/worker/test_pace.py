@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agentd.worker.intake.pace import MAX_AHEAD, RECENT, MeanDuration, RecentEnds, ahead
+from agentd.worker.intake.pace import LONGEST_COUNTED, MAX_AHEAD, RECENT, MeanDuration, RecentEnds, ahead
 
 
 def pace_of(durations: list[float]) -> MeanDuration:
@@ -36,7 +36,7 @@ def test_calls_are_recent_only_for_a_moment() -> None:
     recent = RecentEnds()
     recent.add([60.0], now=0.0)
     recent.add([0.01, 0.02], now=RECENT / 2)
-    assert (recent.count, recent.seconds) == (3, pytest.approx(RECENT + 0.03))
+    assert (recent.count, recent.seconds) == (3, pytest.approx(LONGEST_COUNTED + 0.03))
 
     recent.forget_old(1.2 * RECENT)
     assert (recent.count, recent.seconds) == (2, pytest.approx(0.03))

@@ -62,6 +62,16 @@ def test_the_same_call_twice_in_one_batch_runs_once() -> None:
     assert found.duplicates == [(1, 2)]
 
 
+def test_a_redelivery_replaces_the_delivery_of_a_held_call() -> None:
+    """After a short partition the channel is the same, but only the new delivery is valid."""
+    flight = intake().sort([delivery(1)], {}).calls
+
+    found = intake().sort([delivery(2, call_id="c1", redelivered=True)], flight)
+
+    assert [call.tags for call in flight.values()] == [[(1, 2)]]
+    assert (found.duplicates, found.calls) == ([(1, 1)], {})
+
+
 def test_with_accounts_a_reply_is_not_run_as_a_call() -> None:
     """Else a sender could name the queue of a socket that it may not call as the address for replies."""
     request = delivery(3, reply_to="shop.parse.rows")

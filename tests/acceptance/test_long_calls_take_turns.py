@@ -1,0 +1,89 @@
+"""Calls that take time use all executors, and a busy worker keeps no call from its queue."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from flowctl import Flow
+from tests.cluster import Cluster, until
+from tests.cluster_fixtures import BACKENDS, start_cluster
+
+RECIPE = """network: mill
+processors:
+  p:
+    concurrency: 3
+    source:
+      code: |
+        import os, time
+        def work(value):
+            folder, name = value
+            if name:
+                with open(f"{folder}/ledger", "a") as ledger: ledger.write(f"{name}\\n")
+                while not os.path.exists(f"{folder}/{name}") and not os.path.exists(f"{folder}/all"):
+                    time.sleep(0.02)
+    sockets: {long: work, many: work, rare: work}
+"""
+
+
+@pytest.fixture(scope="module", params=BACKENDS)
+def cluster(request: pytest.FixtureRequest) -> Cluster:
+    made = start_cluster(request, request.param)
+    made.flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
+    return made
+
+
+@pytest.fixture
+def flow(cluster: Cluster, tmp_path: Path) -> Iterator[Flow]:
+    (tmp_path / "ledger").touch()
+    with Flow("mill", state=cluster.settings.state, broker=cluster.settings.broker) as opened:
+        yield opened
+    (tmp_path / "all").touch()
+
+
+def await_starts(folder: Path, count: int) -> list[str]:
+    until(lambda: len((folder / "ledger").read_text().split()) >= count, f"{count} calls start")
+    return (folder / "ledger").read_text().split()
+
+
+def await_ready(cluster: Cluster, queue: str, count: int) -> None:
+    with cluster.control() as control:
+        until(lambda: control.broker.depth([queue])[queue].ready == count, f"{count} are queued")
+
+
+def test_a_backlog_fills_the_executors_beside_a_long_call_and_lets_another_task_pass(
+    cluster: Cluster, flow: Flow, tmp_path: Path
+) -> None:
+    folder = str(tmp_path)
+    flow.p.long.send([folder, "long"])
+    await_starts(tmp_path, 1)
+
+    flow.p.many.send_many([[folder, f"many{number}"] for number in range(10)])
+    first = await_starts(tmp_path, 3)[1]
+    await_ready(cluster, "mill.p.many", 8)
+
+    flow.p.rare.send([folder, "rare"])
+    await_ready(cluster, "mill.p.rare", 1)
+    (tmp_path / first).touch()
+    assert await_starts(tmp_path, 4)[3] == "rare"
+
+    (tmp_path / "all").touch()
+    assert len(set(await_starts(tmp_path, 12))) == 12
+
+
+def test_a_batch_behind_quick_calls_returns_to_its_queue_while_its_first_calls_run(
+    cluster: Cluster, flow: Flow, tmp_path: Path
+) -> None:
+    folder = str(tmp_path)
+    quick = [[folder, ""]] * 2000
+    flow.p.many.send_many(quick + [[folder, f"slow{number}"] for number in range(50)])
+    running = await_starts(tmp_path, 3)
+    await_ready(cluster, "mill.p.many", 47)
+
+    cluster.flowctl("queue", "purge", "p.many", "-y")
+    (tmp_path / "all").touch()
+    flow.p.many([folder, "later"], timeout=60)
+
+    assert await_starts(tmp_path, 4) == [*running, "later"]
