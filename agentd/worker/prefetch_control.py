@@ -9,13 +9,20 @@ from math import inf
 from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.joins import is_gathered
 from agentd.worker.commit.long_calls import CLAIMED_AFTER
-from agentd.worker.executors.batch_manager import OVERDUE
 from agentd.worker.executors.executor import EndedCall
 from agentd.worker.executors.sides import Sides
 from agentd.worker.intake.admission import Admission
-from agentd.worker.intake.consumer import GATHERS, MAX_GATHERED, Consumer, Tag, Windows
+from agentd.worker.intake.consumer import (
+    GATHERS,
+    MAX_GATHERED,
+    Consumer,
+    Tag,
+    Windows,
+    rank_of_lane,
+)
 from agentd.worker.intake.partition_demand import Demand, PartitionIntake
 from agentd.worker.intake.prefetch import Holding, Load, decide, is_outdated
+from agentd.worker.intake.task_turns import LaneTurns
 from agentd.worker.intake.triage import Triage, lane_of
 from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.placement import Assignment
@@ -23,6 +30,7 @@ from flowctl.model.cluster.placement import Assignment
 _RATE_SECONDS = 0.5
 """Seconds of a rate for which calls are held; the worker decides at least so often."""
 _FEW = 2
+_BEING_CHECKED = (CallState.LOOKING_UP, CallState.COUNTING)
 _HELD = "held"
 """Counts as the lane of calls that were taken from the database."""
 
@@ -48,6 +56,7 @@ class PrefetchControl:
         self._triage = triage
         self._consumer = consumer
         self._partitions = partitions
+        self._lane_turns = LaneTurns()
         self._counted = 0
         self._has_claims = False
         self._has_stuck_gathers = False
@@ -87,7 +96,6 @@ class PrefetchControl:
         """Set the prefetch of all lanes, up to `most`; return whether waiting calls must return."""
         admission = self._admission
         holding = self.holding = self._decide()
-        self.due = holding.review_at
         # Without the parameters of its task, a join would be complete with its first value.
         self.is_open = accepts and self._partitions.has_loaded and holding.slots > 0
 
@@ -96,6 +104,8 @@ class PrefetchControl:
         by_rate = admission.rate.max_prefetch(len(running) + self._sides.extra, _RATE_SECONDS)
         most = min(most, by_rate) if self.is_open else 0
 
+        self._update_lane_turns(running, in_flight)
+        self.due = min(holding.review_at, self._lane_turns.expires_at)
         by_lane = self._prefetch_by_lane(running, most)
         of_intake = self._partitions.prefetch_by_lane(accepts=accepts)
         singly = by_lane.keys() - {GATHERS, *admission.batch_tasks} if holding.singly else set()
@@ -114,8 +124,23 @@ class PrefetchControl:
         if changed := self._partitions.change(wanted):
             demand(changed)
 
-        is_stuck = bool(holding.stuck_for)
-        return not accepts or is_stuck or holding.returns_waiting or self._has_overdue_calls()
+        is_surplus = holding.is_stuck or holding.returns_waiting
+        if is_surplus:
+            is_behind = admission.backlogs.is_behind_backlog
+            lanes = [self._lane_of(call) for call in admission.waiting if not is_behind(call)]
+            self._lane_turns.note_returned(filter(None, lanes), admission.clock.monotonic())
+        return not accepts or is_surplus or self._has_overdue_calls()
+
+    def _update_lane_turns(
+        self, running: Sequence[ActiveCall], in_flight: Collection[ActiveCall]
+    ) -> None:
+        if (lane := self._lane_turns.next_lane) is None:
+            return
+
+        arriving = (call for call in in_flight if call.state in _BEING_CHECKED)
+        is_unused = len(running) < self.holding.slots and lane not in map(self._lane_of, arriving)
+        started = [(self._lane_of(call), call.started) for call in running]
+        self._lane_turns.update(started, self._admission.clock.monotonic(), is_unused=is_unused)
 
     def _decide(self) -> Holding:
         stable = self._sides.stable
@@ -140,26 +165,26 @@ class PrefetchControl:
         if not holding.singly:  # in bulk, the queues get equal shares
             self._consumer.turns.clear()
         self._counted = stable.recent.count
-        self._has_stuck_gathers = bool(holding.stuck_for) and (
-            self._has_stuck_gathers or has_gathered
-        )
+        self._has_stuck_gathers = holding.is_stuck and (self._has_stuck_gathers or has_gathered)
         return holding
 
     def _prefetch_by_lane(self, running: Sequence[ActiveCall], most: int) -> dict[str, int]:
         holding = self.holding._replace(spare=self.holding.spare + self._sides.extra)
         by_lane = Counter(map(self._lane_of, running))
+        owed = self._lane_turns.next_lane
 
         prefetch = {GATHERS: MAX_GATHERED if self.is_open and not self._has_stuck_gathers else 0}
         for lane in (_HELD, *self._consumer.call_lanes(self._triage.separate)):
             socket = lane.partition(":")[0]
-            calls = min(most, holding.of_lane(lane, by_lane))
+            yields = owed not in (None, lane) and rank_of_lane(lane) >= rank_of_lane(owed or lane)
+            calls = min(most, max(0, holding.of_lane(lane, by_lane) - yields))
             if socket in self._triage.separate:
                 calls = self._prefetch_of_socket(socket, calls, running, most)
             prefetch[lane] = calls
         return prefetch
 
     def _lane_of(self, call: ActiveCall) -> str:
-        """Return the lane whose prefetch counts a running call; empty if none does."""
+        """Return the lane whose prefetch counts a call; empty if none does."""
         if call.place:
             return call.route.socket.name if call.route.has_lane else _HELD
         # A claimed call occupies an executor, but is acknowledged.
@@ -170,8 +195,8 @@ class PrefetchControl:
         self, socket: str, calls: int, running: Sequence[ActiveCall], most: int
     ) -> int:
         """Return the prefetch of a socket with a separate lane, of which `calls` could start."""
-        # A batch fills while the slots are busy.
-        batches = 0 if self.holding.stuck_for > OVERDUE else min(most, self.holding.calls)
+        # A batch fills while the slots are busy, but not behind long calls.
+        batches = 0 if self.holding.is_stuck else min(most, self.holding.calls)
         for_batches, in_batches = self._sides.batch_prefetch(socket, batches)
         by_rate = self._admission.max_prefetch_of_socket(socket, running, most, _RATE_SECONDS)
         return min(calls if for_batches is None else for_batches, by_rate + in_batches)

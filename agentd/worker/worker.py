@@ -669,8 +669,13 @@ class Worker:
         begun, claims = self._long_calls.claim_now(calls)
         if claims:
             self._committer.record_running(begun, claims, (), running_inputs(calls, begun))
-        if any(call.state in _UNSTARTED for call in calls):
+
+        sockets = {call.route.socket.name for call in calls if call.state in _UNSTARTED}
+        if not sockets.isdisjoint(self._admission.batch_tasks):
             self._give_back()
+        elif sockets:
+            admission = self._admission
+            self._return(admission.withdraw_of(sockets) + admission.withdraw_arriving(sockets))
         self._set_prefetch()
 
     def _give_back(self, *, keeps_batches: bool = False) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -25,6 +26,19 @@ processors:
                 while not os.path.exists(f"{folder}/{name}") and not os.path.exists(f"{folder}/all"):
                     time.sleep(0.02)
     sockets: {long: work, many: work, rare: work}
+  single:
+    concurrency: 1
+    source:
+      code: |
+        import time
+        def work(value):
+            folder, name = value
+            with open(f"{folder}/ledger", "a") as ledger: ledger.write(f"{name}\\n")
+            time.sleep(0.5)
+    sockets:
+      plain: work
+      short_queue: {task: work, queue: {max_length: 100}}
+      limited: {task: work, limit: {concurrency: 5}}
 """
 
 
@@ -66,6 +80,8 @@ def test_a_backlog_fills_the_executors_beside_a_long_call_and_lets_another_task_
 
     flow.p.rare.send([folder, "rare"])
     await_ready(cluster, "mill.p.rare", 1)
+    # After a short call, the worker would fetch from both queues at once.
+    until(lambda: time.time() - (tmp_path / "ledger").stat().st_mtime > 1, "the calls are long")
     (tmp_path / first).touch()
     assert await_starts(tmp_path, 4)[3] == "rare"
 
@@ -80,10 +96,30 @@ def test_a_batch_behind_quick_calls_returns_to_its_queue_while_its_first_calls_r
     quick = [[folder, ""]] * 2000
     flow.p.many.send_many(quick + [[folder, f"slow{number}"] for number in range(50)])
     running = await_starts(tmp_path, 3)
-    await_ready(cluster, "mill.p.many", 47)
+
+    with cluster.control() as control:  # some quick calls may have been overtaken
+
+        def queued_slow_calls() -> int:
+            messages = control.broker.peek("mill.p.many", limit=len(quick) + 50)
+            return sum(b'"slow' in message.body for message in messages)
+
+        until(lambda: queued_slow_calls() == 47, "the calls are back", timeout=60, pause=0.3)
 
     cluster.flowctl("queue", "purge", "p.many", "-y")
     (tmp_path / "all").touch()
     flow.p.many([folder, "later"], timeout=60)
 
     assert await_starts(tmp_path, 4) == [*running, "later"]
+
+
+@pytest.mark.parametrize(("busy", "rare"), [("plain", "short_queue"), ("limited", "plain")])
+def test_a_backlog_does_not_starve_a_task_with_a_separate_lane(
+    cluster: Cluster, flow: Flow, tmp_path: Path, busy: str, rare: str
+) -> None:
+    getattr(flow.single, busy).send_many([[str(tmp_path), "busy"]] * 40)
+    await_starts(tmp_path, 1)
+
+    getattr(flow.single, rare)([str(tmp_path), "rare"], timeout=60)
+    cluster.flowctl("queue", "purge", f"single.{busy}", "-y")
+
+    assert await_starts(tmp_path, 1).index("rare") < 20

@@ -18,6 +18,7 @@ from flowctl.broker.rabbit.amqp.wire import Connection
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.model.ids import new_id
 from tests.inbox import Inbox, consume_into_inbox, depth, publish, until, until_ready
+from tests.servers.rabbitmq import RabbitServer
 
 
 class Wire:
@@ -282,6 +283,37 @@ def test_an_idle_consumer_shrinks_with_the_prefetch(
             wire.commit(inbox.subscription, inbox.wait(number)[-1:])
 
     assert not any(delivery.redelivered for delivery in inbox.all)
+
+
+def test_a_queue_keeps_few_consumers_after_a_burst(
+    broker: RabbitBroker, queues: list[str], wire: Wire
+) -> None:
+    with fetch_singly(broker, queues[:1], slots=30) as inbox:
+        publish(broker, queues[0], 30)
+        wire.commit(inbox.subscription, inbox.wait(30))
+
+        until(lambda: 0 < consumers(broker, queues[:1]) <= 4)
+
+
+def test_all_queues_are_served_again_after_the_broker_has_closed_the_connection(
+    shared_rabbit: RabbitServer,
+    sender: RabbitBroker,
+    queues: list[str],
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    url = shared_rabbit.permit("closed", configure=".*", write=".*", read=".*")
+    with closing(RabbitBroker(url)) as broker, fetch_singly(broker, queues, len(queues)) as inbox:
+        publish(sender, queues[0], 1)
+        inbox.wait(1)
+        until(lambda: consumers(sender, queues) > len(queues))
+
+        shared_rabbit.disconnect("closed")
+        inbox.wait_state(True)
+        for queue in queues[1:]:
+            publish(sender, queue, 1)
+
+        assert {delivery.queue for delivery in inbox.wait(1 + len(queues))[1:]} == set(queues)
+    assert "unexpected error" not in caplog.text
 
 
 def test_queues_share_channels_if_the_server_allows_few(

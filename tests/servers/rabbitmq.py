@@ -222,7 +222,9 @@ class RabbitServer:
         """Close the connections of all clients, and refuse new ones during a `with` block."""
         self._evaluate(
             "rabbit_maintenance:suspend_all_client_listeners(), "
-            "rabbit_maintenance:close_all_client_connections()"
+            # A connection may end meanwhile, which must not keep the others open.
+            '[catch rabbit_networking:close_connection(P, "maintenance") '
+            "|| P <- rabbit_networking:local_connections()]"
         )
         try:
             yield

@@ -676,11 +676,15 @@ class Admission:
         """Remove and return the calls that no rule has seen yet: all, or those of some sockets."""
         return self._returned_line.withdraw(sockets) + self.reading.withdraw(sockets)
 
+    def withdraw_of(self, sockets: Collection[str]) -> list[ActiveCall]:
+        """Remove and return the waiting calls of some sockets."""
+        calls = self.withdraw()
+        self.put_back([call for call in calls if call.route.socket.name not in sockets])
+        return [call for call in calls if call.route.socket.name in sockets]
+
     def withdraw_paused(self) -> list[ActiveCall]:
         """Remove and return the calls of paused sockets, except those that are to be held."""
-        calls = self.withdraw()
-        self.put_back([call for call in calls if call.route.socket.name not in self.paused])
-        paused = [call for call in calls if call.route.socket.name in self.paused]
+        paused = self.withdraw_of(self.paused)
         sockets = self.assignment.sockets if self.assignment else ()
         unheld = {
             socket.name for socket in sockets if socket.paused and not socket.spec.has_partitions

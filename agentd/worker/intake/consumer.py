@@ -68,6 +68,12 @@ def ranked_lane(lane: str, rank: int) -> str:
     return lane if rank == rank_of(NORMAL) else f"{lane}:{rank}"
 
 
+def rank_of_lane(lane: str) -> int:
+    """Return the rank of the priority that a lane has."""
+    suffix = lane.rpartition(":")[2]
+    return int(suffix) if suffix.isdigit() else rank_of(NORMAL)
+
+
 class Consumer:
     """The subscriptions of a worker. `ack`, `ack_later` and `nack` may be called from any thread.
 

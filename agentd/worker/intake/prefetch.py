@@ -68,8 +68,8 @@ class Holding(NamedTuple):
     slots: int = 0
     spare: int = 0
     singly: bool = True
-    stuck_for: float = 0.0
-    """If every slot has a long call: the age of the youngest."""
+    is_stuck: bool = False
+    """Whether every slot has a long call."""
     returns_waiting: bool = False
     """Whether the waiting calls go back to their queues."""
     taken: int = 0
@@ -114,7 +114,7 @@ def decide(load: Load, recent: RecentEnds, before: Holding) -> Holding:
         slots,
         spare,
         singly=not is_short and max(slots + spare, recent.count) <= MAX_SINGLY,
-        stuck_for=youngest if is_stuck else 0.0,
+        is_stuck=is_stuck,
         returns_waiting=is_surplus,
         taken=slots + min(spare, taken_ahead),
         review_at=_review_at(load, spare),
@@ -145,4 +145,4 @@ def is_outdated(holding: Holding, recent: RecentEnds, counted: int) -> bool:
 
     `counted` is the number of recent calls at the last decision.
     """
-    return holding.singly or bool(holding.stuck_for) or recent.count > 1.5 * counted
+    return holding.singly or holding.is_stuck or recent.count > 1.5 * counted

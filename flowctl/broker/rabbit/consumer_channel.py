@@ -103,6 +103,11 @@ class ConsumerChannel:
         return not (self.consumers or self.asked or self.unacked or self.is_retired)
 
     @property
+    def _is_open(self) -> bool:
+        # While pika reports the channels of a lost connection, the others still count as open.
+        return bool(self._channel.is_open and self._channel.connection.is_open)
+
+    @property
     def may_return(self) -> bool:
         """Whether it holds or may still get deliveries that the receiver will not acknowledge."""
         has_unwanted = len(self.unacked) > len(self.passed) + len(self.done)
@@ -178,7 +183,7 @@ class ConsumerChannel:
 
     def continue_closing(self) -> None:
         """Close the channel once it is open and all gets are answered."""
-        if self.is_closing and not self.asked and self._channel.is_open:
+        if self.is_closing and not self.asked and self._is_open:
             self._channel.close()
 
     def _on_open(self, channel: Any) -> None:
@@ -214,5 +219,5 @@ class ConsumerChannel:
     def _emit(self, frames: Iterable[bytes]) -> None:
         if self._channel.is_opening:
             self._unsent += frames
-        elif self._channel.is_open and (data := b"".join(frames)):
+        elif self._is_open and (data := b"".join(frames)):
             self._channel.connection.emit(data)

@@ -28,6 +28,8 @@ MAX_PREFETCH = 2000
 """Maximum prefetch of one consumer: quorum queues may not grant more."""
 FILLED_WITHIN = 0.05
 """Seconds for which new credit of a large consumer is expected to be used."""
+_MAX_IDLE = 4
+"""Consumers with a prefetch of 1 that a queue keeps after a burst; each has a channel."""
 _SMALL = 32
 """A consumer with less than this fraction of the prefetch of its queue is not worth its channel."""
 
@@ -109,6 +111,9 @@ class Turns:
             return False
         if not room.singly:
             return consumer.prefetch >= granted // _SMALL
+
+        if consumer.queue in self.consumers and self._credit(consumer.queue) >= _MAX_IDLE:
+            return False
 
         mark = self._mark_of(consumer.queue)
         rivals = self.rotation.keys() - {consumer.queue}

@@ -4,7 +4,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agentd.worker.intake.pace import LONGEST_COUNTED, MAX_AHEAD, RECENT, MeanDuration, RecentEnds, ahead
+from agentd.worker.intake.pace import (
+    LONGEST_COUNTED,
+    MAX_AHEAD,
+    RECENT,
+    MeanDuration,
+    RecentEnds,
+    ahead,
+)
 
 
 def pace_of(durations: list[float]) -> MeanDuration:

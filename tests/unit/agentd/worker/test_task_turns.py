@@ -4,7 +4,7 @@ from collections import Counter
 
 import pytest
 
-from agentd.worker.intake.task_turns import TURN, TaskTurns
+from agentd.worker.intake.task_turns import RESERVED, TURN, LaneTurns, TaskTurns
 
 
 def serve(turns: TaskTurns, durations: dict[str, float], calls: int) -> list[str]:
@@ -32,3 +32,18 @@ def test_a_queue_that_was_empty_is_next_but_has_saved_no_turns() -> None:
     turns = TaskTurns()
     serve(turns, {"busy": 1.0}, 50)
     assert serve(turns, {"busy": 1.0, "rare": 1.0}, 4) == ["rare", "busy", "rare", "busy"]
+
+
+def test_a_slot_is_reserved_until_the_lane_starts_a_call_or_proves_empty() -> None:
+    turns = LaneTurns()
+    turns.note_returned(["rated", "held"], now=1.0)
+
+    turns.update([("rated", 0.5), ("calls", 2.0)], now=60.0, is_unused=False)
+    assert turns.next_lane == "rated"
+
+    turns.update([("rated", 61.0)], now=61.0, is_unused=True)
+    turns.update([], now=61.0 + RESERVED / 2, is_unused=True)
+    assert (turns.next_lane, turns.expires_at) == ("held", 61.0 + RESERVED)
+
+    turns.update([], now=61.0 + RESERVED, is_unused=True)
+    assert turns.next_lane is None
