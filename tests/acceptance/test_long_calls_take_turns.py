@@ -62,6 +62,11 @@ def await_starts(folder: Path, count: int) -> list[str]:
     return (folder / "ledger").read_text().split()
 
 
+def await_long_calls(folder: Path) -> None:
+    """Wait until the running calls are so long that the worker fetches no spare call."""
+    until(lambda: time.time() - (folder / "ledger").stat().st_mtime > 1, "the calls are long")
+
+
 def await_ready(cluster: Cluster, queue: str, count: int) -> None:
     with cluster.control() as control:
         until(lambda: control.broker.depth([queue])[queue].ready == count, f"{count} are queued")
@@ -80,8 +85,7 @@ def test_a_backlog_fills_the_executors_beside_a_long_call_and_lets_another_task_
 
     flow.p.rare.send([folder, "rare"])
     await_ready(cluster, "mill.p.rare", 1)
-    # After a short call, the worker would fetch from both queues at once.
-    until(lambda: time.time() - (tmp_path / "ledger").stat().st_mtime > 1, "the calls are long")
+    await_long_calls(tmp_path)
     (tmp_path / first).touch()
     assert await_starts(tmp_path, 4)[3] == "rare"
 
@@ -96,6 +100,7 @@ def test_a_batch_behind_quick_calls_returns_to_its_queue_while_its_first_calls_r
     quick = [[folder, ""]] * 2000
     flow.p.many.send_many(quick + [[folder, f"slow{number}"] for number in range(50)])
     running = await_starts(tmp_path, 3)
+    await_long_calls(tmp_path)
 
     with cluster.control() as control:  # some quick calls may have been overtaken
 
