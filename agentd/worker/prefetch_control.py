@@ -110,7 +110,7 @@ class PrefetchControl:
         of_intake = self._partitions.prefetch_by_lane(accepts=accepts)
         singly = by_lane.keys() - {GATHERS, *admission.batch_tasks} if holding.singly else set()
         for_ended = 0 if holding.singly else min(most, holding.spare) // 4
-        windows = Windows(by_lane | of_intake, accepts, singly, for_ended)
+        windows = Windows(by_lane | of_intake, accepts, singly, for_ended, holding.slots == 1)
         self._consumer.set_prefetch(windows, self._deliveries_of_blocked(in_flight))
 
         # Without a free slot, no delivery shows a backlog.

@@ -169,13 +169,16 @@ class Subscription(Protocol):
         """Stop consuming from these queues; deliveries already made stay valid."""
         ...
 
-    def window(self, prefetch: int, *, is_busy: bool = False, singly: bool = False) -> None:
+    def window(
+        self, prefetch: int, *, is_busy: bool = False, singly: bool = False, in_order: bool = False
+    ) -> None:
         """Set the prefetch: at most `prefetch` unacknowledged deliveries; 0 pauses deliveries.
 
         With `is_busy`, such a pause lasts only until the receiver has room again. Empty queues may
         then keep their consumers; messages that arrive meanwhile still go to other receivers.
 
         With `singly`, each further delivery costs more, but never blocks the return of another.
+        With `in_order`, the deliveries of a queue keep their order although the prefetch changes.
         """
         ...
 

@@ -316,6 +316,21 @@ def test_all_queues_are_served_again_after_the_broker_has_closed_the_connection(
     assert "unexpected error" not in caplog.text
 
 
+def test_deliveries_keep_their_order_while_the_prefetch_grows(
+    broker: RabbitBroker, queues: list[str], wire: Wire
+) -> None:
+    bodies = publish(broker, queues[0], 600)
+    with consume_into_inbox(broker, *queues[:2], prefetch=0) as inbox:
+        committed = 0
+        for size in (1, 2, 2, 2, 2, 3, 3, 3, 8, 8, 30, 30, *[100] * len(bodies)):
+            inbox.subscription.window(size, is_busy=True, singly=size < 8, in_order=True)
+            arrived = inbox.wait(min(committed + 1 + size // 2, len(bodies)))
+            wire.commit(inbox.subscription, arrived[committed:])
+            committed = len(arrived)
+
+    assert inbox.bodies() == bodies
+
+
 def test_queues_share_channels_if_the_server_allows_few(
     rabbit_url: str, queues: list[str], wire: Wire
 ) -> None:

@@ -61,6 +61,8 @@ class Windows(NamedTuple):
     """The lanes whose calls are fetched singly."""
     for_ended: int = 0
     """How many ended calls may stay unacknowledged without delaying deliveries."""
+    in_order: bool = False
+    """Whether calls run one at a time, so that users see their order."""
 
 
 def ranked_lane(lane: str, rank: int) -> str:
@@ -99,7 +101,7 @@ class Consumer:
         """By lane; a lane keeps its position, which is its number."""
         self._subscriptions: dict[int, Subscription] = {}
         self._windows = Windows()
-        self._applied: dict[int, tuple[int, bool, bool]] = {}
+        self._applied: dict[int, tuple[int, bool, bool, bool]] = {}
         """By the number of the lane: the last arguments of `Subscription.window`."""
         self._left_behind = Counter[str]()
         """By lane, the deliveries that do not count for its prefetch."""
@@ -191,14 +193,15 @@ class Consumer:
         self._apply_windows()
 
     def _apply_windows(self) -> None:
-        by_lane, accepts, singly, _ = self._windows
+        by_lane, accepts, singly, _, in_order = self._windows
         for number, lane in enumerate(self._queues):
             size = by_lane.get(lane, by_lane.get(lane.partition(":")[0], 0))
-            window = size and size + self._left_behind[lane], accepts, lane in singly
+            size += self._left_behind[lane] if size else 0
+            window = size, accepts, lane in singly, in_order
             subscription = self._subscriptions.get(number)
             if subscription and window != self._applied.get(number):
                 self._applied[number] = window
-                subscription.window(window[0], is_busy=accepts, singly=lane in singly)
+                subscription.window(size, is_busy=accepts, singly=lane in singly, in_order=in_order)
 
     def ack(self, tags: Sequence[Tag]) -> None:
         """Acknowledge deliveries."""

@@ -72,7 +72,9 @@ class EmbeddedSubscription:
         """Stop consuming from these queues."""
         self._consumers.writer.submit(partial(self._consumers.drop, self, set(queues)))
 
-    def window(self, prefetch: int, *, is_busy: bool = False, singly: bool = False) -> None:
+    def window(
+        self, prefetch: int, *, is_busy: bool = False, singly: bool = False, in_order: bool = False
+    ) -> None:
         """Set the prefetch; pauses and returns cost nothing here."""
         self._consumers.resize(self, prefetch)
 

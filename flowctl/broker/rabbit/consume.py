@@ -79,7 +79,7 @@ class RabbitSubscription:
         self._on_state = on_state
         self._name = (name or new_id()[-8:]).encode()[:LONGEST_NAME].decode(errors="ignore")
         self._prefetch = prefetch
-        self._singly = False
+        self._singly = self._in_order = False
         self._connection: Any = None
         self._generation = 0
         self._serials = count(1)
@@ -116,9 +116,13 @@ class RabbitSubscription:
         """Stop consuming from these queues; deliveries already made stay valid."""
         self._loop.call(partial(self._drop, set(queues)))
 
-    def window(self, prefetch: int, *, is_busy: bool = False, singly: bool = False) -> None:
+    def window(
+        self, prefetch: int, *, is_busy: bool = False, singly: bool = False, in_order: bool = False
+    ) -> None:
         """Set the prefetch: at most `prefetch` unacknowledged deliveries; 0 pauses deliveries."""
-        self._loop.call(partial(self._resize, prefetch, is_busy=is_busy, singly=singly))
+        self._loop.call(
+            partial(self._resize, prefetch, is_busy=is_busy, singly=singly, in_order=in_order)
+        )
 
     def ack(self, tags: _Tags) -> None:
         """Acknowledge deliveries; tags of a lost connection are ignored."""
@@ -230,10 +234,11 @@ class RabbitSubscription:
             self._turns.remove(queue)
         self._proceed_soon()
 
-    def _resize(self, prefetch: int, *, is_busy: bool, singly: bool) -> None:
+    def _resize(self, prefetch: int, *, is_busy: bool, singly: bool, in_order: bool) -> None:
         has_shrunk = prefetch < self._prefetch or singly > self._singly
         self._prefetch = prefetch
         self._singly = singly
+        self._in_order = in_order
         if not (prefetch or is_busy):
             for channel in list(self._channels):
                 self._retire(channel)
@@ -451,7 +456,8 @@ class RabbitSubscription:
 
     def _acknowledge(self, channel: ConsumerChannel) -> None:
         for consumer in channel.finished_consumers():
-            if not self._turns.keeps(consumer, self._room()):
+            would_overtake = self._in_order and consumer.queue in self._returning_queues()
+            if would_overtake or not self._turns.keeps(consumer, self._room()):
                 channel.cancel(consumer)
                 self._turns.end_turn(consumer)
 
@@ -461,7 +467,7 @@ class RabbitSubscription:
 
     def _room(self) -> Room:
         buffered = sum(map(len, self._buffered.values()))
-        return Room(self._prefetch, self._singly, len(self._passed), buffered)
+        return Room(self._prefetch, self._singly, len(self._passed), buffered, self._in_order)
 
     def _proceed_soon(self) -> None:
         """Proceed after the present read of the socket, so that its deliveries form one batch."""
@@ -487,12 +493,16 @@ class RabbitSubscription:
         now = self._now()
         room = self._room()
         for queue, prefetch in self._turns.requests(room, closed, now):
+            replaced = self._turns.replaced_consumers(queue, room)
             channel = self._open_channel()
             if prefetch == GET:
                 channel.get(queue)
             else:
                 tag = f"{self._name}:{next(self._serials)}"
                 self._turns.consumers[queue].append(channel.consume(queue, tag, prefetch, now))
+
+            for consumer in replaced:
+                self._retire(consumer.channel)
 
         if self._turns.expects_unused_credit(room):
             self._review_in(FILLED_WITHIN)

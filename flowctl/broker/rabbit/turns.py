@@ -12,6 +12,9 @@ If calls take time, messages are fetched *singly*, so that each can be returned 
 
 Otherwise a queue gets a consumer for all places that the others leave, or for its equal share. The
 sum may exceed the prefetch; the subscription returns what then waits for too long.
+
+Deliveries on different channels overtake each other. So *in order*, only one consumer of a queue
+has credit at a time, and a larger consumer replaces the smaller ones.
 """
 
 from __future__ import annotations
@@ -50,6 +53,7 @@ class Room(NamedTuple):
     """Deliveries that it has and has not settled."""
     buffered: int
     """Deliveries that wait for a place."""
+    in_order: bool
 
     @property
     def free(self) -> int:
@@ -106,18 +110,21 @@ class Turns:
 
     def keeps(self, consumer: QueueConsumer, room: Room) -> bool:
         """Return whether a consumer whose calls have all ended gets credit again."""
-        granted = self._granted(consumer.queue)
+        queue = consumer.queue
+        granted = self._granted(queue)
         if room.free <= 0 or granted > room.prefetch:
+            return False
+        if room.in_order and (self._credit(queue) or queue in self._asked):
             return False
         if not room.singly:
             return consumer.prefetch >= granted // _SMALL
 
-        if consumer.queue in self.consumers and self._credit(consumer.queue) >= _MAX_IDLE:
+        if self._credit(queue) >= _MAX_IDLE:
             return False
 
-        mark = self._mark_of(consumer.queue)
-        rivals = self.rotation.keys() - {consumer.queue}
-        return consumer.prefetch == 1 and all(mark < self._mark_of(queue) for queue in rivals)
+        mark = self._mark_of(queue)
+        rivals = self.rotation.keys() - {queue}
+        return consumer.prefetch == 1 and all(mark < self._mark_of(rival) for rival in rivals)
 
     def end_turn(self, consumer: QueueConsumer) -> None:
         """Note that a consumer was cancelled instead; its queue goes to the back."""
@@ -136,6 +143,7 @@ class Turns:
         unwatched = [queue for queue in self._unwatched if queue not in closed]
         for queue in unwatched:
             del self._unwatched[queue]
+        unwatched = [queue for queue in unwatched if not self._credit(queue)]
 
         # One consumer keeps the order of a queue, which the intake of held calls needs.
         if len(self.consumers) == 1 and not room.singly:
@@ -148,6 +156,11 @@ class Turns:
         if room.passed < room.prefetch and waiting:
             return watches + self._share_out(waiting, room, now)
         return watches
+
+    def replaced_consumers(self, queue: QueueName, room: Room) -> list[QueueConsumer]:
+        """Return the consumers that must get no more credit after a request for their queue."""
+        consumers = self.consumers[queue] if room.in_order else ()
+        return [consumer for consumer in consumers if consumer.prefetch > 1 or not room.singly]
 
     def _take_turns(self, waiting: list[QueueName], free: int) -> list[Request]:
         for queue in waiting:
@@ -167,9 +180,10 @@ class Turns:
                 requests += [Request(queue, 1)] * max(1, count)
         return requests
 
-    def _share_out(self, waiting: list[QueueName], room: Room, now: float) -> list[Request]:
+    def _demand(self, now: float) -> tuple[set[QueueName], int]:
+        """Return the queues that are in use, and the deliveries that they are expected to send."""
+        active = set()
         expected = 0
-        active = set(waiting)
         for queue, consumers in self.consumers.items():
             for consumer in consumers:
                 is_new = now - consumer.credited_at < FILLED_WITHIN
@@ -177,8 +191,13 @@ class Turns:
                     expected += max(0, consumer.credit)
                 if is_new or consumer.credit < consumer.prefetch:
                     active.add(queue)
+        return active, expected
 
+    def _share_out(self, waiting: list[QueueName], room: Room, now: float) -> list[Request]:
+        active, expected = self._demand(now)
+        active.update(waiting)
         unused = room.free - expected
+
         requests = []
         for number, queue in enumerate(waiting):
             granted = self._granted(queue)
@@ -186,8 +205,13 @@ class Turns:
             to_share = min(max(1, room.prefetch // len(active)) - granted, max(1, granted))
             size = min(max(of_unused, to_share), room.prefetch - granted, MAX_PREFETCH)
 
-            if is_granted := size >= max(1, granted // _SMALL):
-                requests.append(Request(queue, size))
+            if room.in_order:
+                is_granted = size >= max(1, granted // 4) and not self._credit(queue)
+            else:
+                is_granted = size >= max(1, granted // _SMALL)
+
+            if is_granted:
+                requests.append(Request(queue, size + granted if room.in_order else size))
                 unused -= size
             if is_granted or self._credit(queue):
                 del self.rotation[queue]
@@ -202,4 +226,4 @@ class Turns:
         return sum(consumer.prefetch for consumer in self.consumers.get(queue, ()))
 
     def _credit(self, queue: QueueName) -> int:
-        return sum(max(0, consumer.credit) for consumer in self.consumers[queue])
+        return sum(max(0, consumer.credit) for consumer in self.consumers.get(queue, ()))

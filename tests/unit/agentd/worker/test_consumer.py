@@ -32,7 +32,7 @@ class Subscription(SimpleNamespace):
     def drop(self, queues: set[str]) -> None:
         self.queues -= queues
 
-    def window(self, prefetch: int, *, is_busy: bool, singly: bool) -> None:
+    def window(self, prefetch: int, *, is_busy: bool, singly: bool, in_order: bool) -> None:
         self.prefetch = prefetch
         self.is_busy = is_busy
         self.singly = singly
