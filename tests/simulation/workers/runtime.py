@@ -11,6 +11,7 @@ from random import Random
 from types import SimpleNamespace
 from unittest.mock import patch
 
+from agentd.runtime.interrupts import interrupts
 from agentd.worker.intake import prefetch
 from flowctl.errors import PublishFailed
 from flowctl.services.control import Control, open_control
@@ -76,6 +77,8 @@ def _stepped_runtime(flow: Flow) -> Iterator[SteppedRuntime]:
         surroundings = functions.Surroundings(durations.now, durations.work)
         stack.enter_context(patch.object(functions, "surroundings", surroundings))
         stack.enter_context(without_system(threads))
+        # A timeout of an earlier local run in this process would end the first call.
+        stack.enter_context(patch.object(interrupts, "error", None))
         stack.enter_context(patch.object(prefetch, "MAX_PREFETCH", flow.cluster.prefetch))
         for name in _WITH_FAILPOINTS:
             stack.enter_context(patch.object(import_module(name), "reach", threads.reach))
