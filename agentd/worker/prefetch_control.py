@@ -118,10 +118,10 @@ class PrefetchControl:
         admission.backlogs.set_prefetch(0 if is_full else min(most, holding.calls))
 
         taken = min(by_lane.pop(_HELD), holding.taken + self._sides.extra)
-        wanted = Demand(assignment, accepts, taken, by_lane)
+        desired = Demand(assignment, accepts, taken, by_lane)
         if not admission.has_partitions:  # a job for the committer would end the lingering
-            wanted = Demand(assignment, accepts)
-        if changed := self._partitions.change(wanted):
+            desired = Demand(assignment, accepts)
+        if changed := self._partitions.change(desired):
             demand(changed)
 
         is_surplus = holding.is_stuck or holding.returns_waiting

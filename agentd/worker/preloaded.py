@@ -139,6 +139,8 @@ def _do_first_uses() -> None:
     kind = "embedded" if settings.broker.startswith("embedded:") else "rabbit"
     for name in ("broker.connect", f"broker.{kind}.broker", "services.requested_queues"):
         import_module(f"flowctl.{name}")
+    if kind == "rabbit":
+        import_module("flowctl.broker.rabbit.consume")
     if not settings.state.startswith("sqlite:"):
         import_module("flowctl.state.backends.shared_postgres")
     import_module("encodings.idna")  # for the names of hosts

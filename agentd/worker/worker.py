@@ -440,6 +440,9 @@ class Worker:
             return False
         if (call := self._triage.eager(step, self._in_flight)) is None:
             return False
+        # It would wait for the higher priority, and keep a place of that lane meanwhile.
+        if call.route.rank > previous.route.rank:
+            return False
         call.tags = previous.take_tags()
         call.delivered = previous.delivered
         self._idle_timer.restart()

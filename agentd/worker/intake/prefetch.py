@@ -32,7 +32,7 @@ LONG = 0.3
 """Seconds after which a running call is not expected to end soon."""
 SHARED_LONG = 1.2
 """The same in executors with many calls. Their calls often end together."""
-PATIENCE = 0.05
+SURPLUS_TIMEOUT = 0.05
 """Seconds for which more calls than the spare ones may wait."""
 MAX_PREFETCH = 1024
 MAX_SINGLY = 128
@@ -107,8 +107,8 @@ def decide(load: Load, recent: RecentEnds, before: Holding) -> Holding:
 
     # Here and in `_spare_calls`, two limits keep a steady load from changing back and forth.
     is_short = spare > (2 if before.singly else 1) * slots
-    patience = _SOON if load.waiting == 1 and not is_stuck else PATIENCE
-    is_surplus = is_full and load.waiting > 2 * spare and now - load.waiting_since >= patience
+    timeout = _SOON if load.waiting == 1 and not is_stuck else SURPLUS_TIMEOUT
+    is_surplus = is_full and load.waiting > 2 * spare and now - load.waiting_since >= timeout
     taken_ahead = slots * int(TAKEN_SECONDS / mean)
     return Holding(
         slots,
@@ -136,7 +136,7 @@ def _spare_calls(load: Load, mean: float, ended: int, before: int) -> int:
 
 def _review_at(load: Load, spare: int) -> float:
     if load.waiting and len(load.started) >= load.slots:
-        return load.now + PATIENCE
+        return load.now + SURPLUS_TIMEOUT
     return load.now + _REVIEW if spare and load.shared_mean is None else inf
 
 

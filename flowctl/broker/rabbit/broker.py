@@ -14,7 +14,7 @@ from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
 from threading import Event
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from msgspec.structs import replace
 
@@ -29,7 +29,6 @@ from flowctl.broker.rabbit.admin_link import AdminLink
 from flowctl.broker.rabbit.arguments import LOST, word
 from flowctl.broker.rabbit.channel_script import Script, run
 from flowctl.broker.rabbit.connection import RabbitConnection
-from flowctl.broker.rabbit.consume import RabbitSubscription
 from flowctl.broker.rabbit.loop import Loop
 from flowctl.broker.rabbit.majority import MajorityWatch
 from flowctl.broker.rabbit.ordered_queues import OrderedQueues
@@ -44,6 +43,9 @@ from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.received_messages import ReceivedMessages
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, new_id
+
+if TYPE_CHECKING:
+    from flowctl.broker.rabbit.consume import RabbitSubscription
 
 ANSWER = 15.0
 """Timeout of an administrative request in seconds."""
@@ -174,6 +176,8 @@ class RabbitBroker:
         name: str = "",
     ) -> RabbitSubscription:
         """Pass deliveries of these queues to `on_delivery`, in the thread of the broker object."""
+        from flowctl.broker.rabbit.consume import RabbitSubscription  # senders do not need it
+
         self._check_open()
         names = list(queues)
         subscription = RabbitSubscription(

@@ -95,8 +95,8 @@ class RabbitSubscription:
         self._is_proceeding = False
         self._timer: Any = None
         self._after_closes: list[Callable[[], object]] = []
-        self._settled: list[tuple[bool, _Tags]] = []
-        self._settled_lock = Lock()
+        self._ended: list[tuple[bool, _Tags]] = []
+        self._ended_lock = Lock()
 
     def begin(self, queues: Iterable[QueueName]) -> None:
         """Start consuming."""
@@ -126,18 +126,18 @@ class RabbitSubscription:
 
     def ack(self, tags: _Tags) -> None:
         """Acknowledge deliveries; tags of a lost connection are ignored."""
-        self._settle_soon(True, tags)
+        self._end_soon(True, tags)
 
     def nack(self, tags: _Tags) -> None:
         """Return deliveries to their queues."""
-        self._settle_soon(False, tags)
+        self._end_soon(False, tags)
 
     def flush(self) -> set[QueueName]:
         """Wait until earlier acknowledgements and returns are with the broker."""
         answer: Future[set[QueueName]] = Future()
 
         def begin() -> None:
-            self._settle()
+            self._end_deliveries()
             self._pass_on()
             withheld = self._buffered.keys() | self._returning_queues()
             self._when_closed(partial(answer.set_result, withheld))
@@ -256,7 +256,7 @@ class RabbitSubscription:
 
     def _close(self, done: Callable[[], None]) -> None:
         if not self.closed:
-            self._settle()
+            self._end_deliveries()
             self.closed = True
             self._link.on_up.remove(self._on_up)
             self._link.on_down.remove(self._on_down)
@@ -304,7 +304,7 @@ class RabbitSubscription:
 
         for consumer in channel.consumers.values():
             self._turns.note_ended(consumer)
-        for queue in channel.asked:
+        for queue in channel.gets:
             self._turns.note_answer(queue, has_more=True)
         for queue in channel.queues() & self._buffered.keys():
             self._buffered[queue] = deque(
@@ -318,9 +318,9 @@ class RabbitSubscription:
             return
 
         self._loop.later(KEPT, partial(self._report_blocking, channel))
-        is_wanted = self._prefetch and channel.queues() & self.lookups.queues
+        is_consumed = self._prefetch and channel.queues() & self.lookups.queues
         holds_others = len(channel.unacked) > len(channel.passed)
-        if self.on_blocking and (holds_others or (is_wanted and channel.may_return)):
+        if self.on_blocking and (holds_others or (is_consumed and channel.may_return)):
             self.on_blocking([fetched.delivery.tag for fetched in channel.passed])
 
     def _returning_queues(self) -> set[QueueName]:
@@ -347,7 +347,7 @@ class RabbitSubscription:
             queue = consumer.queue
             consumer.credit -= 1
         elif not delivered.consumer:
-            queue = channel.asked.popleft()
+            queue = channel.gets.popleft()
         else:  # after a partition, a consumer may have had credit without this process knowing
             queue = QueueName(delivered.routing_key)
 
@@ -372,7 +372,7 @@ class RabbitSubscription:
 
     def on_empty(self, channel: ConsumerChannel) -> None:
         """Give the place to the next queue."""
-        queue = channel.asked.popleft()
+        queue = channel.gets.popleft()
         if channel.is_retired:
             channel.continue_closing()
             return
@@ -425,20 +425,20 @@ class RabbitSubscription:
 
     # Deliveries
 
-    def _settle_soon(self, is_done: bool, tags: _Tags) -> None:
-        with self._settled_lock:
-            self._settled.append((is_done, tags))
-            is_first = len(self._settled) == 1
+    def _end_soon(self, is_done: bool, tags: _Tags) -> None:
+        with self._ended_lock:
+            self._ended.append((is_done, tags))
+            is_first = len(self._ended) == 1
         if is_first:
-            self._loop.call(self._settle)
+            self._loop.call(self._end_deliveries)
 
-    def _settle(self) -> None:
-        with self._settled_lock:
-            settled = self._settled
-            self._settled = []
+    def _end_deliveries(self) -> None:
+        with self._ended_lock:
+            ended = self._ended
+            self._ended = []
 
         channels: dict[ConsumerChannel, bool] = {}
-        for is_done, tags in settled:
+        for is_done, tags in ended:
             for tag in tags:
                 if fetched := self._passed.pop(tag, None):
                     channel = fetched.channel

@@ -81,7 +81,7 @@ class ConsumerChannel:
 
     def __init__(self, connection: Any, listener: ChannelListener) -> None:
         self.consumers: dict[str, QueueConsumer] = {}
-        self.asked: deque[QueueName] = deque()
+        self.gets: deque[QueueName] = deque()
         """The queues of the `basic.get` requests that have no answer yet."""
         self.unacked: dict[int, Fetched] = {}
         """By delivery number, in the order of arrival."""
@@ -100,7 +100,7 @@ class ConsumerChannel:
     @property
     def is_unused(self) -> bool:
         """Whether it can serve another queue."""
-        return not (self.consumers or self.asked or self.unacked or self.is_retired)
+        return not (self.consumers or self.gets or self.unacked or self.is_retired)
 
     @property
     def _is_open(self) -> bool:
@@ -112,13 +112,13 @@ class ConsumerChannel:
         """Whether it holds or may still get deliveries that the receiver will not acknowledge."""
         has_unwanted = len(self.unacked) > len(self.passed) + len(self.done)
         has_credit = any(consumer.credit > 0 for consumer in self.consumers.values())
-        return has_unwanted or has_credit or bool(self.asked)
+        return has_unwanted or has_credit or bool(self.gets)
 
     def queues(self) -> set[QueueName]:
         """Return the queues that it consumes, has asked, or holds deliveries of."""
         consumed = (consumer.queue for consumer in self.consumers.values())
         held = (fetched.delivery.queue for fetched in self.unacked.values())
-        return {*consumed, *self.asked, *held}
+        return {*consumed, *self.gets, *held}
 
     def consume(self, queue: QueueName, tag: str, prefetch: int, now: float) -> QueueConsumer:
         """Start a consumer."""
@@ -128,7 +128,7 @@ class ConsumerChannel:
 
     def get(self, queue: QueueName) -> None:
         """Ask a queue for one message."""
-        self.asked.append(queue)
+        self.gets.append(queue)
         self._send(Basic.Get(queue=queue))
 
     def finished_consumers(self) -> list[QueueConsumer]:
@@ -183,7 +183,7 @@ class ConsumerChannel:
 
     def continue_closing(self) -> None:
         """Close the channel once it is open and all gets are answered."""
-        if self.is_closing and not self.asked and self._is_open:
+        if self.is_closing and not self.gets and self._is_open:
             self._channel.close()
 
     def _on_open(self, channel: Any) -> None:

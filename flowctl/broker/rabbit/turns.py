@@ -3,7 +3,7 @@
 A queue that is believed empty is *watched* by a consumer with credit. When that credit is used up,
 the queue may have more, and joins the *rotation*. Free places go to the queues of the rotation.
 
-If calls take time, messages are fetched *singly*, so that each can be returned on its own:
+If calls take time, messages are fetched singly, so that each can be returned on its own:
 
 - With a place for each queue of the rotation, each gets a further consumer with a prefetch of 1.
   So a steady task costs only its acknowledgements.
@@ -70,7 +70,7 @@ class Turns:
         self.rotation: dict[QueueName, None] = {}
         """In the order of their next turn."""
         self._unwatched: dict[QueueName, None] = {}
-        self._asked: set[QueueName] = set()
+        self._with_get: set[QueueName] = set()
 
     def add(self, queue: QueueName) -> None:
         """Add a queue that exists."""
@@ -81,7 +81,7 @@ class Turns:
         """Remove a queue, if it is known."""
         for by_queue in (self.consumers, self.rotation, self._unwatched):
             by_queue.pop(queue, None)
-        self._asked.discard(queue)
+        self._with_get.discard(queue)
 
     def note_exhausted(self, queue: QueueName) -> None:
         """Note that a consumer of a queue has used up its credit."""
@@ -91,7 +91,7 @@ class Turns:
 
     def note_answer(self, queue: QueueName, *, has_more: bool) -> None:
         """Note the answer to a `GET`."""
-        self._asked.discard(queue)
+        self._with_get.discard(queue)
         if has_more and queue in self.consumers:
             self.rotation.setdefault(queue)
         self._watch_unless_served(queue)
@@ -104,7 +104,7 @@ class Turns:
             self._watch_unless_served(queue)
 
     def _watch_unless_served(self, queue: QueueName) -> None:
-        is_served = queue in self.rotation or queue in self._asked
+        is_served = queue in self.rotation or queue in self._with_get
         if queue in self.consumers and not (is_served or self._credit(queue)):
             self._unwatched.setdefault(queue)
 
@@ -114,7 +114,7 @@ class Turns:
         granted = self._granted(queue)
         if room.free <= 0 or granted > room.prefetch:
             return False
-        if room.in_order and (self._credit(queue) or queue in self._asked):
+        if room.in_order and (self._credit(queue) or queue in self._with_get):
             return False
         if not room.singly:
             return consumer.prefetch >= granted // _SMALL
@@ -152,7 +152,7 @@ class Turns:
 
         waiting = [queue for queue in self.rotation if queue not in closed]
         if room.singly:
-            return watches + self._take_turns(waiting, room.free - len(self._asked))
+            return watches + self._take_turns(waiting, room.free - len(self._with_get))
         if room.passed < room.prefetch and waiting:
             return watches + self._share_out(waiting, room, now)
         return watches
@@ -171,8 +171,8 @@ class Turns:
         requests = []
         for queue in waiting[: max(0, free)]:
             del self.rotation[queue]
-            if free < len(waiting) or self._asked:
-                self._asked.add(queue)
+            if free < len(waiting) or self._with_get:
+                self._with_get.add(queue)
                 requests.append(Request(queue, GET))
             else:
                 # Doubling fills many places in few round trips, and wastes few consumers.
