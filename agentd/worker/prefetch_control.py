@@ -68,13 +68,15 @@ class PrefetchControl:
 
     def note_received(self, calls: Iterable[ActiveCall]) -> None:
         """Count calls against the turns of their queues."""
-        for call in calls if self.holding.singly else ():
-            self._consumer.turns.note_received(call.route.queue)
+        if self.holding.singly:
+            for call in calls:
+                self._consumer.turns.note_received(call.route.queue)
 
     def note_ended(self, ended: Iterable[EndedCall]) -> None:
         """Count how long calls took."""
-        for call, outcome in ended if self.holding.singly else ():
-            self._consumer.turns.note_ended(call.route.queue, outcome.duration)
+        if self.holding.singly:
+            for call, outcome in ended:
+                self._consumer.turns.note_ended(call.route.queue, outcome.duration)
         self.note_change()
 
     def note_change(self) -> None:
