@@ -12,10 +12,10 @@ from collections.abc import Iterator
 import pytest
 
 from flowctl.state.store import Store, open_store
-from tests import stores
-from tests.cluster import Cluster
-from tests.needs import SERVERS, need, need_root
 from tests.servers import podman, postgres, rabbitmq
+from tests.support import stores
+from tests.support.cluster import Cluster
+from tests.support.needs import SERVERS, need, need_root
 
 _WRITES_NO_BYTECODE = sys.dont_write_bytecode
 Cluster.has_warm_daemons = True

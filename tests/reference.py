@@ -39,8 +39,8 @@ from flowctl.recipe.syntax.kinds import (
 from flowctl.recipe.syntax.schema import RECIPE
 from schedulerd import __main__ as schedulerd
 from schedulerd.policy import Policy
-from tests import python_reference
-from tests.pages import DOCS, GENERATED, anchor
+from tests.support import python_reference
+from tests.support.pages import DOCS, GENERATED, anchor
 
 _NAMES = ("celery", "cli", "commands", "python", "recipe", "settings")
 PAGES = [DOCS / "reference" / f"{name}.md" for name in _NAMES]

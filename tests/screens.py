@@ -20,7 +20,7 @@ from flowctl.base.config.settings import Settings
 from flowctl.services.local import demo
 from flowctl.tui.app import Cockpit
 from flowctl.tui.widgets.textual_internals import cells
-from tests import screen, svg
+from tests.support import screen, svg
 
 FOLDER = Path(__file__).parents[1] / "docs" / "pictures"
 _ID = re.compile(r'"?[0-9a-f]{32}"?')

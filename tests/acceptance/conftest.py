@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import Cluster
-from tests.cluster_fixtures import start_cluster
-from tests.command import Command
+from tests.support.cluster import Cluster
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.command import Command
 
 
 @pytest.fixture(scope="module")

@@ -27,16 +27,17 @@ from flowctl.services.access import accounts
 from flowctl.services.control import Control
 from flowctl.state.db.fields import encode
 from flowctl.state.store import open_store
-from tests import account_commands, stores
-from tests.account_commands import EVERYWHERE, IN_NETWORK, OWNER, READ
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.command import Answer, Command
-from tests.inbox import outgoing
-from tests.network_driver import Stage, stage
+from tests.acceptance import account_commands
+from tests.acceptance.account_commands import EVERYWHERE, IN_NETWORK, OWNER, READ
+from tests.acceptance.network_driver import Stage, stage
 from tests.servers.ports import free_port
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
+from tests.support import stores
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.command import Answer, Command
+from tests.support.inbox import outgoing
 
 pytestmark = [
     pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated"),

@@ -11,11 +11,11 @@ import pytest
 from flowctl.features.monitoring.services import doctor
 from flowctl.model.cluster.access import Role
 from flowctl.services import change_log
-from tests import stores
-from tests.accounts import OWNER, Team
-from tests.cluster import Cluster
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
+from tests.support import stores
+from tests.support.accounts import OWNER, Team
+from tests.support.cluster import Cluster
 
 RECIPE = """
 version: 1

@@ -16,12 +16,12 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Outgoing
 from flowctl.services.leader.flow_cache import FlowCache
 from schedulerd.queues.outbox import sweep
-from tests.cluster import until
-from tests.cluster_fixtures import start_cluster
-from tests.flows import message
-from tests.idle import until_idle, until_spare
-from tests.network_driver import Stage
-from tests.stores import finished_commit
+from tests.acceptance.idle import until_idle, until_spare
+from tests.acceptance.network_driver import Stage
+from tests.support.cluster import until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.flows import message
+from tests.support.stores import finished_commit
 
 RULE = """
 import os, sys

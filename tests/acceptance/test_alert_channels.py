@@ -6,12 +6,12 @@ import json
 from pathlib import Path
 
 from flowctl.base import exit_codes
-from tests.accounts import AccountCluster
-from tests.cluster import Cluster, until
-from tests.network_driver import stage
+from tests.acceptance.network_driver import stage
 from tests.servers.postgres import PostgresServer
 from tests.servers.smtp import smtp_server
-from tests.web_server import reply, web_server
+from tests.support.accounts import AccountCluster
+from tests.support.cluster import Cluster, until
+from tests.support.web_server import reply, web_server
 
 CODE = """
 import json, os

@@ -10,9 +10,9 @@ from typing import Any
 
 import pytest
 
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.needs import SERVERS, need_program
+from tests.support.cluster import TIMEOUT, Cluster, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.needs import SERVERS, need_program
 
 CODE = "def total(n): return n + 1\n"
 

@@ -14,9 +14,9 @@ import pytest
 import requests
 
 from flowctl import Flow
-from tests.api import Api
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.network_driver import STEPS, Stage, stage
+from tests.acceptance.network_driver import STEPS, Stage, stage
+from tests.support.api import Api
+from tests.support.cluster import TIMEOUT, Cluster, until
 
 CODE = (
     STEPS

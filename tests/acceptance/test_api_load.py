@@ -9,10 +9,10 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import requests
 
-from tests.api import Api
-from tests.cluster import TIMEOUT, until
-from tests.cluster_fixtures import start_cluster
-from tests.network_driver import STEPS, Stage, stage
+from tests.acceptance.network_driver import STEPS, Stage, stage
+from tests.support.api import Api
+from tests.support.cluster import TIMEOUT, until
+from tests.support.cluster_fixtures import start_cluster
 
 CLIENTS = 50
 LATER = {"Prefer": "respond-async"}

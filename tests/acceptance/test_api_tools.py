@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.api import Api
-from tests.cluster import TIMEOUT
-from tests.cluster_fixtures import start_cluster
-from tests.command import ROOT
-from tests.environments import environment
-from tests.network_driver import stage
+from tests.acceptance.network_driver import stage
+from tests.support.api import Api
+from tests.support.cluster import TIMEOUT
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.command import ROOT
+from tests.support.environments import environment
 
 CODE = """
 PRICES = {"tea": 4, "cup": 9}

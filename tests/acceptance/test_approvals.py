@@ -13,10 +13,10 @@ import pytest
 from flowctl import Flow, LocalFlow
 from flowctl.errors import CallFailed, RecipeError, Refused, TimedOut
 from flowctl.model.calls.values import MAX_LISTED_INPUT
-from tests.api import Api
-from tests.browser import open_page, start_browser
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import BACKENDS, start_cluster
+from tests.support.api import Api
+from tests.support.browser import open_page, start_browser
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 RECIPE = """network: expenses
 processors:

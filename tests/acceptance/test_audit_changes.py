@@ -5,8 +5,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.cluster import until
-from tests.command import Command, processes_in
+from tests.support.cluster import until
+from tests.support.command import Command, processes_in
 
 CODE = "def rows(x): return x\ndef boom(x): raise ValueError(x)\n"
 RECIPE = """\

@@ -9,10 +9,10 @@ import shutil
 
 import pytest
 
-from tests import event_app
-from tests.api import Api
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
+from tests.apps import event_app
+from tests.support.api import Api
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 
 @pytest.fixture

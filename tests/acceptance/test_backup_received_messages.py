@@ -13,12 +13,12 @@ import pytest
 
 from flowctl.errors import TimedOut
 from flowctl.features.backup.services import backups, received_messages
-from tests.accounts import AccountCluster
-from tests.cluster import until
-from tests.cluster_fixtures import start_cluster
-from tests.freezing import freeze
-from tests.network_driver import STEPS, Stage
+from tests.acceptance.network_driver import STEPS, Stage
 from tests.servers.rabbitmq import RabbitServer
+from tests.support.accounts import AccountCluster
+from tests.support.cluster import until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.freezing import freeze
 
 QUEUE = "held.slow.step"
 

@@ -16,10 +16,10 @@ import pytest
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
-from tests.cluster import Cluster, until
-from tests.network_driver import Stage
+from tests.acceptance.network_driver import Stage
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
+from tests.support.cluster import Cluster, until
 
 CODE = """
 import os, pathlib, time

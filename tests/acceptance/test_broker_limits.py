@@ -9,8 +9,8 @@ import pytest
 from agentd.worker.commit.start_counts import MAX_STARTS
 from flowctl.model.calls.call_events import STARTED
 from flowctl.model.calls.calls import Event
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import BACKENDS, start_cluster
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 NETWORK, FIRST, SECOND, SOCKET, HOST = (letter * 63 for letter in "nfsxh")
 RECIPE = f"""

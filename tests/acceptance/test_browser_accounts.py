@@ -12,9 +12,9 @@ import pytest
 
 from flowctl.model.cluster.access import Role
 from flowctl.services.access import accounts
-from tests.cluster import Cluster
-from tests.screen import Home, StillClock, shop
 from tests.servers.rabbitmq import RabbitServer
+from tests.support.cluster import Cluster
+from tests.support.screen import Home, StillClock, shop
 from tests.tui.test_tui_shared_web import log_in, serve_cockpits, window
 from tests.tui.test_tui_web import read_until
 

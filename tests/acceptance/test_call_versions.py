@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 RECIPE = """
 version: 1

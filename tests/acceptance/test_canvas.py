@@ -20,9 +20,9 @@ from flowctl.base.system.backoff import Backoff
 from flowctl.client import Pattern
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import replies
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.cluster_fixtures import BACKENDS, start_cluster
-from tests.network_driver import STEPS, Stage, stage
+from tests.acceptance.network_driver import STEPS, Stage, stage
+from tests.support.cluster import TIMEOUT, Cluster, until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 CODE = (
     STEPS

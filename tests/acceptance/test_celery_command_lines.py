@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import until
-from tests.cluster_fixtures import start_cluster
-from tests.projects import write
+from tests.support.cluster import until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.projects import write
 
 PROJECT = {
     "manage.py": """

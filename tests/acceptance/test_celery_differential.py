@@ -27,8 +27,8 @@ from tests import celery_differential
 from tests.celery_differential.comparison import Field, Observations, differences
 from tests.celery_differential.options import OPTIONS
 from tests.celery_differential.settings import ON_FLOWCTL, POOLS
-from tests.cluster import TIMEOUT, Cluster
-from tests.cluster_fixtures import start_cluster
+from tests.support.cluster import TIMEOUT, Cluster
+from tests.support.cluster_fixtures import start_cluster
 
 RECIPE = """
 network: {pool}

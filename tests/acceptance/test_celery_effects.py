@@ -22,8 +22,8 @@ from tests import celery_differential
 from tests.acceptance.test_celery_differential import start
 from tests.celery_differential.changes import PROFILES, UNCHANGED
 from tests.celery_differential.settings import ON_FLOWCTL
-from tests.cluster import TIMEOUT, Cluster
-from tests.cluster_fixtures import start_cluster
+from tests.support.cluster import TIMEOUT, Cluster
+from tests.support.cluster_fixtures import start_cluster
 
 REQUIREMENT = os.environ.get("CELERY_REQUIREMENT", "")
 CELERY, FLOWCTL = "celery", "flowctl"

@@ -15,9 +15,9 @@ from celery import Celery, exceptions
 
 from flowctl.celery.cluster import CLUSTER
 from flowctl.portable.celery.names import call_id_of
-from tests.cluster import TIMEOUT, until
-from tests.cluster_fixtures import start_cluster
-from tests.environments import environment
+from tests.support.cluster import TIMEOUT, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.environments import environment
 
 MODULE = "celery_pools_app"
 RECIPE = """
@@ -45,7 +45,7 @@ def app(
     (added,) = programs.parent.glob("lib/*/site-packages")
     packages = f"{added}:{Path(celery.__file__).parent.parent}"
     project = tmp_path_factory.mktemp("project")
-    shutil.copy(Path(__file__).parent.parent / f"{MODULE}.py", project)
+    shutil.copy(Path(__file__).with_name(f"{MODULE}.py"), project)
     (project / "flow.yaml").write_text(RECIPE.replace("PACKAGES", packages))
     sender = Celery("pools", set_as_current=False, backend="flowctl://")
     sender.conf.broker_transport = "flowctl.celery:Transport"

@@ -20,8 +20,8 @@ from flowctl.celery.cluster import CLUSTER
 from flowctl.client import applications
 from flowctl.errors import Refused
 from flowctl.model.calls.call_queries import CallFilter
-from tests.cluster import TIMEOUT, until
-from tests.cluster_fixtures import start_cluster
+from tests.support.cluster import TIMEOUT, until
+from tests.support.cluster_fixtures import start_cluster
 
 MODULE = "celery_results_app"
 
@@ -32,7 +32,7 @@ def apply(
 ) -> Iterator[Callable[..., None]]:
     """Yield a function that applies the application as a network, with further settings."""
     project = tmp_path_factory.mktemp("project")
-    shutil.copy(Path(__file__).parent.parent / f"{MODULE}.py", project)
+    shutil.copy(Path(__file__).with_name(f"{MODULE}.py"), project)
 
     def apply(network: str, **settings: Any) -> None:
         env = {"PYTHONPATH": sysconfig.get_path("purelib"), "SETTINGS": json.dumps(settings)}

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import until
-from tests.cluster_fixtures import start_cluster
+from tests.support.cluster import until
+from tests.support.cluster_fixtures import start_cluster
 
 APPLICATION = """
 from celery import Celery

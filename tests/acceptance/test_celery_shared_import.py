@@ -11,9 +11,9 @@ from typing import Any
 import psutil
 import pytest
 
-from tests.cluster import has_ended, until
-from tests.cluster_fixtures import start_cluster
-from tests.projects import write
+from tests.support.cluster import has_ended, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.projects import write
 
 APPLICATION = """
 import json, os, tempfile, time

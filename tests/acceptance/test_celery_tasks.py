@@ -32,8 +32,8 @@ from flowctl.model.states import TERMINAL
 from flowctl.portable.celery.entries import sends_id
 from flowctl.portable.celery.names import call_id_of, own_call_id, task_id_of
 from flowctl.services.calls.publishing import publish
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.cluster_fixtures import start_cluster
+from tests.support.cluster import TIMEOUT, Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 MODULE = "celery_tasks_app"
 RECIPE = f"""
@@ -63,7 +63,7 @@ def cluster(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Cluster]:
     project = tmp_path_factory.mktemp("project")
-    shutil.copy(Path(__file__).parent.parent / f"{MODULE}.py", project)
+    shutil.copy(Path(__file__).with_name(f"{MODULE}.py"), project)
     (project / "flow.yaml").write_text(RECIPE)
     started = start_cluster(request)
     try:

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from tests.acceptance.test_django_tasks import programs_of
-from tests.cluster_fixtures import start_cluster
-from tests.projects import write
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.projects import write
 
 SETTINGS = """
 INSTALLED_APPS = ["orders"]

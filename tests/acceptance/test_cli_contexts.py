@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from tests.command import Command
+from tests.support.command import Command
 
 RECIPE = """\
 version: 1

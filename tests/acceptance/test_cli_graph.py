@@ -10,7 +10,7 @@ import sys
 
 import pytest
 
-from tests.command import ROOT, TIMEOUT, Command
+from tests.support.command import ROOT, TIMEOUT, Command
 
 RECIPE = """\
 version: 1

@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import IO, Any
 
 from flowctl.cli.frame.sending import BATCH
-from tests.cluster import TIMEOUT
-from tests.command import ROOT, Command
+from tests.support.cluster import TIMEOUT
+from tests.support.command import ROOT, Command
 
 RECIPE = """
 version: 1

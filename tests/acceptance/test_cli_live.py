@@ -12,8 +12,8 @@ import pytest
 
 from flowctl.base.config.settings import load
 from flowctl.services.daemons import local_daemons
-from tests.cluster import until
-from tests.command import ROOT, TIMEOUT, Command, processes_in
+from tests.support.cluster import until
+from tests.support.command import ROOT, TIMEOUT, Command, processes_in
 
 RECIPE = """\
 version: 1

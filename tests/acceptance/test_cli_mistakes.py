@@ -9,7 +9,7 @@ import pytest
 from flowctl.base.config.settings import load
 from flowctl.model.networks.flow import Task
 from flowctl.state.store import open_store
-from tests.command import Command
+from tests.support.command import Command
 
 RECIPE = """\
 network: shop

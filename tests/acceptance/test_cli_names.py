@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.command import Command
+from tests.support.command import Command
 
 RECIPE = """\
 version: 1

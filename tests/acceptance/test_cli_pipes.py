@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.base import exit_codes
-from tests.command import ROOT, TIMEOUT, Answer, Command
+from tests.support.command import ROOT, TIMEOUT, Answer, Command
 
 RECIPE = (
     'network: shop\nprocessors: {a: {source: {code: "def go(x): return x"}, sockets: {go: go}}}'

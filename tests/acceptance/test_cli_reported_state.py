@@ -8,9 +8,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.cluster import until
-from tests.command import Command
-from tests.freezing import freeze
+from tests.support.cluster import until
+from tests.support.command import Command
+from tests.support.freezing import freeze
 
 RECIPE = """
 version: 1

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import until
-from tests.command import TIMEOUT, Answer, Command, interrupt, processes_in
+from tests.support.cluster import until
+from tests.support.command import TIMEOUT, Answer, Command, interrupt, processes_in
 
 FAN = """\
 version: 1

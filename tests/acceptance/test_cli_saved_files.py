@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.command import Command
+from tests.support.command import Command
 
 RECIPE = """\
 version: 1

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.network_driver import Stage, stage
-from tests.warm_cli import flowctl
+from tests.acceptance.network_driver import Stage, stage
+from tests.support.cluster import TIMEOUT, Cluster, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.warm_cli import flowctl
 
 CODE = '''\
 def double(n):

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.command import ROOT, TIMEOUT, Command
+from tests.support.command import ROOT, TIMEOUT, Command
 
 RECIPE = """\
 version: 1

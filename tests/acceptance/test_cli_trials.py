@@ -9,9 +9,9 @@ import pytest
 
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.services.queues import queues
-from tests.cluster import until
-from tests.cluster_fixtures import start_cluster
-from tests.command import Command
+from tests.support.cluster import until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.command import Command
 
 SHOP = """\
 version: 1

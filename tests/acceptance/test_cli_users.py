@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import stat
 
-from tests.command import Command
+from tests.support.command import Command
 
 CONTEXT = {
     "state": "postgresql://ana:secret@db/flow",

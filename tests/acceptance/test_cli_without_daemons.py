@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.command import ROOT, Command
 from tests.servers.ports import free_port
+from tests.support.command import ROOT, Command
 
 RECIPE = """\
 version: 1

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from flowctl import CallFailed, Flow, TimedOut
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.cluster_fixtures import BACKENDS, start_cluster
+from tests.support.cluster import TIMEOUT, Cluster, until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 SHOP = '''
 """A shop; it is marked up, and runs where flowctl is not installed."""

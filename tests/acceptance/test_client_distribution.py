@@ -14,12 +14,12 @@ import pytest
 from uv import find_uv_bin
 
 import flowctl
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.page_reader import save
-from tests.pages import DOCS, FENCE
-from tests.projects import write
-from tests.repositories import Repository
+from tests.support.cluster import TIMEOUT, Cluster, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.page_reader import save
+from tests.support.pages import DOCS, FENCE
+from tests.support.projects import write
+from tests.support.repositories import Repository
 
 ROOT = Path(__file__).parents[2]
 SOURCES = ("flowctl", "agentd", "schedulerd", "systemd", ".ci/client")

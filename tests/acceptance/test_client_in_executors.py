@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from tests.previous_release import PREVIOUS, RELEASE, ROOT, PreviousRelease, shared_release
+from tests.support.previous_release import PREVIOUS, RELEASE, ROOT, PreviousRelease, shared_release
 
 pytestmark = pytest.mark.slow("releases")
 

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.network_driver import Stage, stage
-from tests.terminal import Tmux
+from tests.acceptance.network_driver import Stage, stage
+from tests.acceptance.terminal import Tmux
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 EDITOR = "sed -i 's/concurrency: 3/concurrency: 2/'"
 CODE = "def take(n): return n\n\ndef keep(n): return n"

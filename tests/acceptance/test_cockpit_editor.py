@@ -16,9 +16,9 @@ import pytest
 
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.recipe.load.parse import parse
-from tests.cluster import Cluster
-from tests.cluster_fixtures import start_cluster
-from tests.terminal import Tmux
+from tests.acceptance.terminal import Tmux
+from tests.support.cluster import Cluster
+from tests.support.cluster_fixtures import start_cluster
 
 EDITOR = "sh -c 'echo editing; cat > \"$0\"'"
 """The smallest editor: it writes the lines that are typed, until Ctrl-D."""

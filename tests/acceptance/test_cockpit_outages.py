@@ -15,10 +15,10 @@ from flowctl.services.networks import recipe_reading, recipes
 from flowctl.services.queues import queues
 from flowctl.tui.app import Cockpit, CockpitOptions
 from flowctl.tui.core.background_reads import Link
-from tests import screen, stores
-from tests.screen import Screen, StillClock
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
+from tests.support import screen, stores
+from tests.support.screen import Screen, StillClock
 
 QUEUE = "shop.parse.do"
 

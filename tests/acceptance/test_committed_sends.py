@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.projects import write
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.projects import write
 
 SETTINGS = """
 import os

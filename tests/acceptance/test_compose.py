@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import TIMEOUT, until
-from tests.command import ROOT, Command
 from tests.servers import standins
 from tests.servers.podman import Podman
 from tests.servers.ports import free_port
+from tests.support.cluster import TIMEOUT, until
+from tests.support.command import ROOT, Command
 
 RECIPE = """
 version: 1

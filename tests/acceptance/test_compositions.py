@@ -11,9 +11,9 @@ from decimal import Decimal
 import pytest
 
 from flowctl import CallFailed, parallel
-from tests.cluster import TIMEOUT, until
-from tests.cluster_fixtures import BACKENDS, start_cluster
-from tests.composing_app import SOURCE
+from tests.apps.composing_app import SOURCE
+from tests.support.cluster import TIMEOUT, until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 FURTHER_TASKS = """
 import time

@@ -12,10 +12,10 @@ import pytest
 
 from flowctl.model.states import CallStatus
 from flowctl.state.db.drivers import Mode
-from tests.cluster import TIMEOUT, Daemon, until
-from tests.cluster_fixtures import prepare_cluster
-from tests.network_driver import Stage, stage
-from tests.previous_release import PREVIOUS, RELEASE, shared_release
+from tests.acceptance.network_driver import Stage, stage
+from tests.support.cluster import TIMEOUT, Daemon, until
+from tests.support.cluster_fixtures import prepare_cluster
+from tests.support.previous_release import PREVIOUS, RELEASE, shared_release
 
 pytestmark = pytest.mark.slow("releases")
 

@@ -17,11 +17,11 @@ import psutil
 import pytest
 
 from agentd.containers.engine import OWNER_LABEL, WORKER_LABEL
-from tests import wheels
-from tests.cluster import TIMEOUT, Cluster, until
 from tests.servers.docker import Docker
 from tests.servers.podman import Podman
 from tests.servers.podman_service import PodmanService
+from tests.support import wheels
+from tests.support.cluster import TIMEOUT, Cluster, until
 
 CODE = """
 import os, subprocess, sys, time

@@ -11,9 +11,9 @@ from collections.abc import Sequence
 
 import pytest
 
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.network_driver import stage
+from tests.acceptance.network_driver import stage
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 SEQUENCES = ("\x1b]2;", "\x1b[2J", "\x9b", "\x07")
 """The title, clear, report the state, ring."""

@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 
 from flowctl import CallFailed
-from tests.accounts import AccountCluster
-from tests.api import Api
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.cluster_fixtures import BACKENDS, start_cluster
+from tests.support.accounts import AccountCluster
+from tests.support.api import Api
+from tests.support.cluster import TIMEOUT, Cluster, until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 SOURCE = """
 from pathlib import Path

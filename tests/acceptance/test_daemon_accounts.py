@@ -18,12 +18,12 @@ from flowctl.base.exit_codes import DENIED, NOT_FOUND
 from flowctl.model.ids import CallId
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.networks import webhook_addresses
-from tests.api import Api
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.idle import PIDS, until_idle, until_spare
-from tests.network_driver import Stage, stage
+from tests.acceptance.idle import PIDS, until_idle, until_spare
+from tests.acceptance.network_driver import Stage, stage
 from tests.servers.postgres import PostgresServer
+from tests.support.api import Api
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 ROLES = {"agentd": "agent", "schedulerd": "scheduler", "flowapi": "api"}
 CODE = """

@@ -13,9 +13,9 @@ import pytest
 
 from flowctl.model.states import CallStatus, ProcessorStatus
 from flowctl.services.calls import schedules
-from tests.cluster import Cluster, has_ended, until
-from tests.cluster_fixtures import start_cluster
-from tests.network_driver import STEPS, Stage, stage
+from tests.acceptance.network_driver import STEPS, Stage, stage
+from tests.support.cluster import Cluster, has_ended, until
+from tests.support.cluster_fixtures import start_cluster
 
 TICKS = """
 def tick(_payload, context=None):

@@ -6,8 +6,8 @@ import pytest
 
 from flowctl import CallFailed, Flow
 from flowctl.errors import PublishFailed
-from tests.cluster import until
-from tests.cluster_fixtures import BACKENDS, start_cluster
+from tests.support.cluster import until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 CODE = """
 from flowctl import App, Composition, parallel

@@ -17,10 +17,10 @@ from flowctl.state.db.database import writing
 from flowctl.state.db.rows import exactly, update
 from flowctl.state.db.tables import SocketRow
 from flowctl.state.networks.flows import Flows
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import BACKENDS, start_cluster
-from tests.network_driver import STEPS, Stage, stage
+from tests.acceptance.network_driver import STEPS, Stage, stage
 from tests.servers.rabbitmq import RabbitServer
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 CODE = (
     STEPS

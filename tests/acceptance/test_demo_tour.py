@@ -6,8 +6,8 @@ from pathlib import Path
 
 import psutil
 
-from tests.cluster import until
-from tests.terminal import Tmux
+from tests.acceptance.terminal import Tmux
+from tests.support.cluster import until
 
 QUESTION = "y: yes   Enter, Esc, n: no"
 

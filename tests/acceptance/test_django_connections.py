@@ -9,10 +9,10 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.cluster import Cluster
-from tests.cluster_fixtures import start_cluster
-from tests.projects import write
 from tests.servers.postgres import PostgresServer
+from tests.support.cluster import Cluster
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.projects import write
 
 SETTINGS = """
 import os

@@ -7,11 +7,11 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.cluster import TIMEOUT
-from tests.environments import added_packages
-from tests.page_reader import save
-from tests.pages import DOCS, FENCE
-from tests.projects import write
+from tests.support.cluster import TIMEOUT
+from tests.support.environments import added_packages
+from tests.support.page_reader import save
+from tests.support.pages import DOCS, FENCE
+from tests.support.projects import write
 
 PACKAGES = "django==5.1.5\nasgiref==3.8.1\nsqlparse==0.5.3\npytest-django==4.11.1"
 SETTINGS = """

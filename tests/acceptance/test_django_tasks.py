@@ -12,13 +12,13 @@ import pytest
 
 from agentd.provisioning.interpreters import find_interpreter
 from flowctl.errors import BuildFailed
-from tests.cluster import TIMEOUT, Cluster
-from tests.cluster_fixtures import start_cluster
-from tests.django_tasks_project import files
-from tests.environments import BUILD, environment
-from tests.needs import need
-from tests.projects import write
+from tests.acceptance.django_tasks_project import files
 from tests.servers.postgres import PostgresServer
+from tests.support.cluster import TIMEOUT, Cluster
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.environments import BUILD, environment
+from tests.support.needs import need
+from tests.support.projects import write
 
 ROOT = BUILD.parent
 OWN_PACKAGES = (f"--requirements={ROOT}/pyproject.toml", "--extra=postgres")

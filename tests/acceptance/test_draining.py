@@ -6,9 +6,9 @@ import pytest
 
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.network_driver import STEPS, Stage, stage
+from tests.acceptance.network_driver import STEPS, Stage, stage
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 CODE = f"""{STEPS}
 def work(n):

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.network_driver import Stage, stage
+from tests.acceptance.network_driver import Stage, stage
+from tests.support.cluster import TIMEOUT, Cluster, until
 
 
 @pytest.fixture

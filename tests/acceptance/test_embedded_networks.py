@@ -10,9 +10,9 @@ from contextlib import ExitStack
 import pytest
 
 from flowctl.model.states import CallStatus
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import BACKENDS, start_cluster
-from tests.network_driver import STEPS, Stage, stage
+from tests.acceptance.network_driver import STEPS, Stage, stage
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 COUNT = 200
 CODE = (

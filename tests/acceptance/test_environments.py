@@ -19,9 +19,9 @@ from flowctl.model.addresses import QueueName
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
 from flowctl.state.db.catalogue import TABLES
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.cluster_fixtures import BACKENDS, start_cluster
-from tests.projects import write
+from tests.support.cluster import TIMEOUT, Cluster, until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
+from tests.support.projects import write
 
 SHOP = """
 import os, subprocess

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.extension_packages import from_guide, install_example
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.extension_packages import from_guide, install_example
 
 CODE = """\
 import os, subprocess, sys

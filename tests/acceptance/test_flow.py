@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from flowctl.model.states import CallStatus
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.needs import SERVERS, need_program
-from tests.network_driver import STEPS, stage
-from tests.wheels import wheel
+from tests.acceptance.network_driver import STEPS, stage
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.needs import SERVERS, need_program
+from tests.support.wheels import wheel
 
 JOINS = """
 def left(n): return n

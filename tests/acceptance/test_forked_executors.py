@@ -14,10 +14,10 @@ import pytest
 
 from flowctl.base.system import procfs
 from flowctl.features.monitoring.services import overview
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.forked_pool import OPENMP, need_openmp
-from tests.projects import write
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.forked_pool import OPENMP, need_openmp
+from tests.support.projects import write
 
 CODE = """
 import os, sys, threading, time

@@ -8,10 +8,10 @@ import pytest
 
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.networks.flow import NetworkSpec
-from tests import stores
-from tests.api import Api
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
+from tests.support import stores
+from tests.support.api import Api
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 APP = """
 from flowctl import App

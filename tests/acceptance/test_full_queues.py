@@ -11,8 +11,8 @@ import pytest
 from flowctl import Flow
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.cluster_fixtures import BACKENDS, start_cluster
+from tests.support.cluster import TIMEOUT, Cluster, until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 CODE = """
 from flowctl import App, Context, Composition

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from tests.cluster import Cluster, until
-from tests.network_driver import stage
+from tests.acceptance.network_driver import stage
+from tests.support.cluster import Cluster, until
 
 QUICK = "def take(n): return n"
 SLOW = "import time\n\ndef score(n):\n    time.sleep(0.1)\n    return n\n"

@@ -12,11 +12,8 @@ import pytest
 
 from flowctl.base.config.settings import load
 from flowctl.output.render.basics.kinds import KINDS, plural_of
-from tests.api import Api
-from tests.cluster_fixtures import BACKENDS, start_cluster
-from tests.command import Command
-from tests.network_driver import stage
-from tests.payload_markers import (
+from tests.acceptance.network_driver import stage
+from tests.acceptance.payload_markers import (
     Names,
     Places,
     command_line,
@@ -29,7 +26,10 @@ from tests.payload_markers import (
     route_paths,
     try_commands,
 )
-from tests.planted_network import Vault, plant
+from tests.acceptance.planted_network import Vault, plant
+from tests.support.api import Api
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
+from tests.support.command import Command
 
 WITHOUT_PAYLOADS = {"error", "code", "tag", "key", "comment"}
 OF_READERS = {*WITHOUT_PAYLOADS, "payload", "printed", "value"}

@@ -23,14 +23,14 @@ from flowctl.errors import Denied, Unavailable
 from flowctl.features.hosts.services import host_logins, host_passwords
 from flowctl.features.monitoring.services import certificates
 from flowctl.state.store import open_store
-from tests.cluster import Cluster, until
-from tests.needs import need
-from tests.remote_hosts import NAMES, Load, RemoteHosts, flowctl, outcomes, running_workers
 from tests.servers import postgres
 from tests.servers.authority import Authority
 from tests.servers.ports import free_port
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import PASSWORD, RabbitServer
+from tests.support.cluster import Cluster, until
+from tests.support.needs import need
+from tests.support.remote_hosts import NAMES, Load, RemoteHosts, flowctl, outcomes, running_workers
 
 pytestmark = pytest.mark.slow("ssh")
 

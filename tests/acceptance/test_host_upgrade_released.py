@@ -14,10 +14,10 @@ import pytest
 from flowctl import __version__
 from flowctl.state import schema
 from flowctl.state.store import Store
-from tests.cluster import Cluster, until
-from tests.previous_release import FOLDERS, PREVIOUS, ROOT, extract
-from tests.remote_hosts import Load, RemoteHosts, flowctl, outcomes, running_workers
 from tests.servers.rabbitmq import RabbitServer
+from tests.support.cluster import Cluster, until
+from tests.support.previous_release import FOLDERS, PREVIOUS, ROOT, extract
+from tests.support.remote_hosts import Load, RemoteHosts, flowctl, outcomes, running_workers
 
 pytestmark = pytest.mark.slow("ssh")
 

@@ -16,13 +16,13 @@ import pytest
 
 from flowctl import __version__
 from flowctl.features.hosts.services import host_keys
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.needs import need
 from tests.servers import sshd
 from tests.servers.ports import free_port
 from tests.servers.rabbitmq import PASSWORD
 from tests.servers.sshd import SshServer
+from tests.support.cluster import TIMEOUT, Cluster, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.needs import need
 
 pytestmark = pytest.mark.slow("ssh")
 

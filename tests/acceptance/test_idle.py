@@ -15,10 +15,10 @@ import psutil
 import pytest
 
 from flowctl.model.states import DeploymentStatus, ProcessorStatus, WorkerStatus
-from tests.cluster import Cluster, has_ended, until
-from tests.cluster_fixtures import BACKENDS, start_cluster
-from tests.idle import IDLE, PIDS, until_idle, until_spare
-from tests.network_driver import STEPS, stage
+from tests.acceptance.idle import IDLE, PIDS, until_idle, until_spare
+from tests.acceptance.network_driver import STEPS, stage
+from tests.support.cluster import Cluster, has_ended, until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 HELD_START = STEPS + "\nwhile os.path.exists(os.environ['BLOCKER']): time.sleep(0.02)\n"
 

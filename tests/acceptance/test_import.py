@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import Cluster
-from tests.cluster_fixtures import start_cluster
-from tests.needs import SERVERS, need_program
-from tests.network_driver import Stage
+from tests.acceptance.network_driver import Stage
+from tests.support.cluster import Cluster
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.needs import SERVERS, need_program
 
 STEPS = '''\
 """Functions in the convention of PYFI's processors."""

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import until
-from tests.command import Command
-from tests.needs import need_program
-from tests.terminal import Tmux
+from tests.acceptance.terminal import Tmux
+from tests.support.cluster import until
+from tests.support.command import Command
+from tests.support.needs import need_program
 
 RECIPE = """\
 version: 1

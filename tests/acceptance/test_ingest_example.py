@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from tests.cluster import TIMEOUT
-from tests.pages import ROOT
+from tests.support.cluster import TIMEOUT
+from tests.support.pages import ROOT
 
 pytestmark = pytest.mark.slow("long")
 

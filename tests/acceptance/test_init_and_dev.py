@@ -19,8 +19,8 @@ from flowctl.base.system.polling import poll
 from flowctl.errors import InvalidInput
 from flowctl.services.daemons import distribution, local_daemons
 from flowctl.services.local import projects
-from tests.cluster import until
-from tests.pages import ROOT
+from tests.support.cluster import until
+from tests.support.pages import ROOT
 
 FLOWCTL = [sys.executable, "-m", "flowctl"]
 

@@ -7,8 +7,8 @@ from contextlib import chdir
 import pytest
 
 from flowctl import Flow
-from tests.cluster import until
-from tests.cluster_fixtures import BACKENDS, start_cluster
+from tests.support.cluster import until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 CODE = """
 import time

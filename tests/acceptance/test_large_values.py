@@ -13,9 +13,9 @@ import pytest
 from flowctl import CallFailed, FileCopy, Flow, funnel, pipeline, segment
 from flowctl.portable.formats.references import LARGE
 from flowctl.services.values import collection
-from tests.api import Api
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.cluster_fixtures import start_cluster
+from tests.support.api import Api
+from tests.support.cluster import TIMEOUT, Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 # Functions run with the interpreter of the system, which need not have numpy.
 RECIPE = """network: big

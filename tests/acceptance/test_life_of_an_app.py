@@ -13,9 +13,9 @@ from flowctl.base.config.settings import load
 from flowctl.errors import FlowError
 from flowctl.tui.app import Cockpit
 from flowctl.tui.commands.helping import TABS, help_lines
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.screen import Screen, StillClock
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.screen import Screen, StillClock
 
 APP = """
 from flowctl import App, Composition, Failure

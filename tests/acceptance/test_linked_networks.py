@@ -8,9 +8,9 @@ import pytest
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import CallStatus
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.cluster_fixtures import BACKENDS, start_cluster
-from tests.network_driver import STEPS, Stage, stage
+from tests.acceptance.network_driver import STEPS, Stage, stage
+from tests.support.cluster import TIMEOUT, Cluster, until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 COUNT = 200
 CODE = (

@@ -22,10 +22,10 @@ from flowctl.model.local_run import SocketInputs
 from flowctl.services.control import Control, open_control
 from flowctl.services.local import local, private_instances, run_recipe
 from flowctl.services.networks import recipe_reading
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.command import Command
-from tests.wheels import wheel
+from tests.support.cluster import TIMEOUT, Cluster, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.command import Command
+from tests.support.wheels import wheel
 
 RECIPES = Path(__file__).parents[2] / "recipes"
 

@@ -6,8 +6,8 @@ import json
 from pathlib import Path
 from typing import Any
 
-from tests.command import Command
 from tests.servers.podman import Podman
+from tests.support.command import Command
 
 BOXED = """
 import os, time

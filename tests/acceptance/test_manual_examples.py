@@ -7,9 +7,9 @@ import sys
 
 import pytest
 
-from tests.cluster_fixtures import start_cluster
-from tests.page_reader import Prompt, Shell, save
-from tests.pages import COMMAND, DOCS, FENCE, GENERATED, order_flow, with_long_timeouts
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.page_reader import Prompt, Shell, save
+from tests.support.pages import COMMAND, DOCS, FENCE, GENERATED, order_flow, with_long_timeouts
 
 WITH_OWN_TESTS = {"tutorial.md", "guides/django.md"}
 OPENS_A_CLUSTER = re.compile(r"(?<!Local)Flow\(")

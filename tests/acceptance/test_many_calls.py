@@ -14,8 +14,8 @@ import pytest
 from flowctl import CallFailed, Flow
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 APP = """
 import asyncio, contextvars, os, time

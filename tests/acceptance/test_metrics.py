@@ -13,10 +13,10 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from flowctl.features.monitoring.jobs import otlp
 from flowctl.model.ids import derived_id
-from tests.api import Api
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.network_driver import STEPS, Stage, stage
+from tests.acceptance.network_driver import STEPS, Stage, stage
+from tests.support.api import Api
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 CODE = (
     STEPS

@@ -15,11 +15,11 @@ import pytest
 from flowctl.model.calls.commits import Claim
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import CallId
-from tests.cluster import Cluster, Daemon, until
-from tests.cluster_fixtures import prepare_cluster
-from tests.network_driver import STEPS, Stage, stage
-from tests.previous_release import PREVIOUS, PreviousRelease, shared_release
-from tests.stores import NOON
+from tests.acceptance.network_driver import STEPS, Stage, stage
+from tests.support.cluster import Cluster, Daemon, until
+from tests.support.cluster_fixtures import prepare_cluster
+from tests.support.previous_release import PREVIOUS, PreviousRelease, shared_release
+from tests.support.stores import NOON
 
 pytestmark = pytest.mark.slow("releases")
 

@@ -15,10 +15,10 @@ import pytest
 
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.services.cluster.fleet import last_lease
-from tests.accounts import AccountCluster
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.network_driver import STEPS, Stage, stage
+from tests.acceptance.network_driver import STEPS, Stage, stage
+from tests.support.accounts import AccountCluster
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 LEDGER = """
 def record(item):

@@ -4,8 +4,8 @@ import json
 
 import psutil
 
-from tests.cluster_fixtures import start_cluster
-from tests.freezing import freeze
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.freezing import freeze
 
 
 def write_project(folder, tasks):

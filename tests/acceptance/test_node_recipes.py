@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 
 from flowctl.model.states import CallStatus
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.cluster_fixtures import BACKENDS, start_cluster
-from tests.network_driver import Stage, stage
+from tests.acceptance.network_driver import Stage, stage
+from tests.support.cluster import TIMEOUT, Cluster, until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 RECIPES = Path(__file__).parents[2] / "recipes"
 

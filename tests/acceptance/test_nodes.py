@@ -14,9 +14,9 @@ import pytest
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.states import CallStatus
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.network_driver import Stage, stage
+from tests.acceptance.network_driver import Stage, stage
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 CODE = '''
 import sys

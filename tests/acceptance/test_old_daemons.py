@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import Cluster, Daemon, until
-from tests.cluster_fixtures import prepare_cluster
-from tests.previous_release import PREVIOUS, RELEASE, PreviousRelease, shared_release
+from tests.support.cluster import Cluster, Daemon, until
+from tests.support.cluster_fixtures import prepare_cluster
+from tests.support.previous_release import PREVIOUS, RELEASE, PreviousRelease, shared_release
 
 pytestmark = pytest.mark.slow("releases")
 

@@ -10,8 +10,8 @@ import pytest
 from agentd.worker.intake.partition_demand import INTAKE_PREFETCH
 from flowctl import Flow
 from flowctl.model.calls.held_calls import HeldQuery
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 RECIPE = """network: crm
 processors:

@@ -13,8 +13,8 @@ from flowctl.model.calls.run_folding import Unfolding
 from flowctl.output.render.calls.waterfall import terminal_lines
 from flowctl.services.control import open_control
 from flowctl.services.runs.traced_runs import RunReader
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.cluster_fixtures import BACKENDS, start_cluster
+from tests.support.cluster import TIMEOUT, Cluster, until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 RECIPE = """network: paused
 processors:

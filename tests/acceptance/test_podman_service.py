@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import Cluster, until
-from tests.needs import need, need_root
 from tests.servers import podman
 from tests.servers.podman_service import PodmanService
+from tests.support.cluster import Cluster, until
+from tests.support.needs import need, need_root
 
 pytestmark = pytest.mark.slow("containers")
 

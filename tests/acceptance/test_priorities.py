@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from flowctl import CallFailed, Flow
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 RECIPE = """network: desk
 processors:

@@ -18,10 +18,10 @@ from flowctl import CallFailed
 from flowctl.celery.cluster import CLUSTER
 from flowctl.model.addresses import QueueName
 from flowctl.tui.views import queued
-from tests import payload_markers
-from tests.api import Api
-from tests.cluster import TIMEOUT, until
-from tests.cluster_fixtures import start_cluster
+from tests.acceptance import payload_markers
+from tests.support.api import Api
+from tests.support.cluster import TIMEOUT, until
+from tests.support.cluster_fixtures import start_cluster
 
 MARK = "password-was-planted"
 NOTE = "`at_most_once` keeps it from starting again"
@@ -36,7 +36,7 @@ def cluster(request):
 def project(cluster, tmp_path_factory):
     folder = tmp_path_factory.mktemp("project")
     for name in ("protected_app.py", "protected_celery_app.py"):
-        shutil.copy(Path(__file__).parent.parent / name, folder)
+        shutil.copy(Path(__file__).with_name(name), folder)
     (folder / "requirements.txt").touch()
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("FLOWCTL_HOME", str(cluster.home))

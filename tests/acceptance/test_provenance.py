@@ -15,10 +15,10 @@ import pytest
 
 from flowctl.model.states import CallStatus
 from flowctl.services.queues import queues
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.network_driver import STEPS, Stage, stage
-from tests.warm_cli import flowctl
+from tests.acceptance.network_driver import STEPS, Stage, stage
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.warm_cli import flowctl
 
 WORK = """
 def half(n):

@@ -8,9 +8,9 @@ import pytest
 
 from flowctl.features.monitoring.services import why
 from flowctl.services.queues import queues
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.command import Command
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.command import Command
 
 SENT = 60
 RECIPE = """

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster_fixtures import start_cluster
-from tests.pages import FENCE, ROOT
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.pages import FENCE, ROOT
 
 
 def test_the_first_flow_runs_as_shown(request: pytest.FixtureRequest, tmp_path: Path) -> None:

@@ -18,10 +18,10 @@ import psutil
 import pytest
 
 from flowctl.model.states import CallStatus
-from tests import warm_cli
-from tests.cluster import TIMEOUT, has_ended, until
-from tests.cluster_fixtures import start_cluster
-from tests.network_driver import STEPS, Stage
+from tests.acceptance.network_driver import STEPS, Stage
+from tests.support import warm_cli
+from tests.support.cluster import TIMEOUT, has_ended, until
+from tests.support.cluster_fixtures import start_cluster
 
 RECIPES = Path(__file__).parents[2] / "recipes"
 

@@ -6,9 +6,9 @@ import pytest
 
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus, Desired
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.network_driver import STEPS, Stage
+from tests.acceptance.network_driver import STEPS, Stage
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 COUNT = 300
 PAIR = "def pair(left, right): return left + right"

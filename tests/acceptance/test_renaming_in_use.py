@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import BACKENDS, start_cluster
-from tests.network_driver import STEPS, Stage, stage
+from tests.acceptance.network_driver import STEPS, Stage, stage
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 COUNT = 60
 CODE = (

@@ -10,9 +10,9 @@ import signal
 import psutil
 import pytest
 
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.gpus import nvidia_smi
+from tests.support.cluster import TIMEOUT, Cluster, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.gpus import nvidia_smi
 
 CODE = """
 import os

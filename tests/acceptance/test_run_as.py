@@ -19,10 +19,10 @@ import pytest
 
 from agentd.execution.os_user import OsUser, check_access
 from flowctl.errors import Denied
-from tests.cluster import TIMEOUT, Cluster, Daemon, until
-from tests.cluster_fixtures import prepare_cluster
-from tests.needs import SERVERS, need_program
-from tests.wheels import local_package
+from tests.support.cluster import TIMEOUT, Cluster, Daemon, until
+from tests.support.cluster_fixtures import prepare_cluster
+from tests.support.needs import SERVERS, need_program
+from tests.support.wheels import local_package
 
 pytestmark = [
     pytest.mark.slow("systemd"),

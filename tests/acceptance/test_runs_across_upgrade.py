@@ -6,10 +6,10 @@ from collections import Counter
 import pytest
 
 from flowctl.model.states import CallStatus
-from tests.cluster import Daemon, until
-from tests.cluster_fixtures import prepare_cluster
-from tests.network_driver import STEPS, stage
-from tests.previous_release import PREVIOUS, RELEASE, shared_release
+from tests.acceptance.network_driver import STEPS, stage
+from tests.support.cluster import Daemon, until
+from tests.support.cluster_fixtures import prepare_cluster
+from tests.support.previous_release import PREVIOUS, RELEASE, shared_release
 
 pytestmark = pytest.mark.slow("releases")
 

@@ -19,9 +19,9 @@ from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, publishing, queued
 from flowctl.services.networks import sockets
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import BACKENDS, start_cluster
-from tests.network_driver import STEPS, Stage, stage
+from tests.acceptance.network_driver import STEPS, Stage, stage
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 CODE = (
     STEPS

@@ -8,9 +8,9 @@ import sys
 
 import pytest
 
-from tests.api import Api
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
+from tests.support.api import Api
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 SOURCE = """
 from flowctl import App

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import Cluster
-from tests.command import Command
-from tests.network_driver import Stage, stage
+from tests.acceptance.network_driver import Stage, stage
+from tests.support.cluster import Cluster
+from tests.support.command import Command
 
 CODE = '''
 import hashlib, logging, os, subprocess, sys

@@ -13,7 +13,7 @@ from flowctl.model.cluster.journal import Author
 from flowctl.services.access import secret_values
 from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.control import open_control
-from tests.command import Command
+from tests.support.command import Command
 
 RECIPE = """
 network: shop

@@ -13,10 +13,10 @@ import pytest
 from flowctl import Flow
 from flowctl.errors import SchemaMismatch
 from flowctl.features.hosts.services.worker_replacement import replace_workers
-from tests.cluster import Daemon, until
-from tests.cluster_fixtures import BACKENDS, prepare_cluster
-from tests.network_driver import STEPS, Stage, stage
-from tests.previous_release import PREVIOUS, RELEASE, PreviousRelease, shared_release
+from tests.acceptance.network_driver import STEPS, Stage, stage
+from tests.support.cluster import Daemon, until
+from tests.support.cluster_fixtures import BACKENDS, prepare_cluster
+from tests.support.previous_release import PREVIOUS, RELEASE, PreviousRelease, shared_release
 
 pytestmark = pytest.mark.slow("releases")
 

@@ -18,11 +18,11 @@ import pytest
 from flowctl.base.clock import SystemClock
 from flowctl.model.cluster.requests import FOR_AGENTS
 from flowctl.model.states import AgentStatus
-from tests.accounts import AccountCluster
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.network_driver import STEPS, Stage, stage
+from tests.acceptance.network_driver import STEPS, Stage, stage
 from tests.servers.rabbitmq import PASSWORD
+from tests.support.accounts import AccountCluster
+from tests.support.cluster import TIMEOUT, Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 PAIR = """
 def pair(a, b): return a + b

@@ -24,12 +24,12 @@ import pytest
 
 import flowctl
 from flowctl.base import exit_codes
-from tests import warm_cli
-from tests.cluster import TIMEOUT, Cluster, has_ended, until
-from tests.cluster_fixtures import start_cluster
-from tests.needs import need
 from tests.servers import sshd
 from tests.servers.sshd import SshServer
+from tests.support import warm_cli
+from tests.support.cluster import TIMEOUT, Cluster, has_ended, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.needs import need
 
 pytestmark = pytest.mark.slow("ssh")
 

@@ -23,14 +23,14 @@ from uuid import uuid4
 import pytest
 
 from flowctl.base import exit_codes
-from tests import warm_cli
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.needs import need
-from tests.pages import DOCS, ROOT
-from tests.pipelines import GITHUB, GITLAB, Pipeline, write_program
 from tests.servers import sshd
 from tests.servers.sshd import SshServer
+from tests.support import warm_cli
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.needs import need
+from tests.support.pages import DOCS, ROOT
+from tests.support.pipelines import GITHUB, GITLAB, Pipeline, write_program
 
 pytestmark = pytest.mark.slow("ssh")
 

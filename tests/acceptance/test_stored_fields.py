@@ -9,8 +9,8 @@ import pytest
 
 from flowctl import Flow
 from flowctl.model.calls.tags import tags_text
-from tests.cluster import until
-from tests.cluster_fixtures import BACKENDS, start_cluster
+from tests.support.cluster import until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 RECIPE = """network: shop
 processors:

@@ -16,12 +16,12 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.state.store import Store
 from schedulerd.queues import outbox
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import prepare_cluster
 from tests.released import files
 from tests.released.listings import Rows, held_in, joins_in, queued_in
 from tests.released.table import RELEASES, Release
 from tests.released.work import NETWORK, is_since, merged, work_of
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import prepare_cluster
 
 every_release = pytest.mark.parametrize("release", RELEASES, ids=lambda release: release.version)
 with_backups = pytest.mark.parametrize(

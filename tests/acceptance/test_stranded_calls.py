@@ -12,11 +12,11 @@ import psutil
 import pytest
 
 from flowctl.features.monitoring.services import overview
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.needs import SERVERS, need
-from tests.network_driver import STEPS, stage
+from tests.acceptance.network_driver import STEPS, stage
 from tests.servers import rabbitmq
 from tests.servers.rabbitmq import RabbitServer
+from tests.support.cluster import TIMEOUT, Cluster, until
+from tests.support.needs import SERVERS, need
 
 pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 

@@ -15,9 +15,9 @@ from agentd.worker.commit.streams import MAX_WAITING
 from flowctl import Flow
 from flowctl.errors import CallFailed, TimedOut
 from flowctl.model.states import CallStatus
-from tests.cluster import TIMEOUT, until
-from tests.cluster_fixtures import BACKENDS, start_cluster
-from tests.network_driver import STEPS, Stage, stage
+from tests.acceptance.network_driver import STEPS, Stage, stage
+from tests.support.cluster import TIMEOUT, until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 CODE = (
     STEPS

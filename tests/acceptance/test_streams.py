@@ -18,10 +18,10 @@ from agentd.worker.commit.streams import MAX_WAITING
 from flowctl import Flow
 from flowctl.errors import CallFailed, Refused, TimedOut
 from flowctl.model.states import CallStatus
-from tests.api import Api
-from tests.cluster import TIMEOUT, until
-from tests.cluster_fixtures import start_cluster
-from tests.network_driver import STEPS, Stage
+from tests.acceptance.network_driver import STEPS, Stage
+from tests.support.api import Api
+from tests.support.cluster import TIMEOUT, until
+from tests.support.cluster_fixtures import start_cluster
 
 CODE = (
     STEPS

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.cli.app import run
-from tests.command import Command
+from tests.support.command import Command
 from tests.surface.listing import json_keys, options, released_names
 from tests.surface.running import start_sample
 

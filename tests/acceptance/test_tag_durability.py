@@ -12,9 +12,9 @@ import pytest
 
 from flowctl import Flow
 from flowctl.model.calls.call_queries import CallFilter
-from tests.api import Api
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
+from tests.support.api import Api
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 RECIPE = """network: shop
 processors:

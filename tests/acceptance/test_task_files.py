@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import Cluster, until
-from tests.projects import write
+from tests.support.cluster import Cluster, until
+from tests.support.projects import write
 
 CELERY = """
 import subprocess

@@ -12,8 +12,8 @@ import pytest
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import CallStatus
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import BACKENDS, start_cluster
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 APP = """
 import os, sys

@@ -12,8 +12,8 @@ import pytest
 
 from flowctl import CallFailed, Flow
 from flowctl.errors import InvalidArguments, NotFound
-from tests.cluster import Cluster
-from tests.cluster_fixtures import start_cluster
+from tests.support.cluster import Cluster
+from tests.support.cluster_fixtures import start_cluster
 
 LIMITS = """
 import time

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import TIMEOUT, until
-from tests.page_reader import Shell, save
-from tests.pages import COMMAND, DOCS, FENCE
+from tests.support.cluster import TIMEOUT, until
+from tests.support.page_reader import Shell, save
+from tests.support.pages import COMMAND, DOCS, FENCE
 
 
 class Terminals:

@@ -21,8 +21,8 @@ from flowctl.model.states import Desired
 from flowctl.services.cluster import socket_pauses
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, canaries, recipe_reading
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.cluster_fixtures import start_cluster
+from tests.support.cluster import TIMEOUT, Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 RECIPE = """
 network: shop

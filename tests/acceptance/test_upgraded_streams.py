@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from flowctl.model.ids import CallId
-from tests.cluster import Daemon, until
-from tests.cluster_fixtures import prepare_cluster
-from tests.network_driver import STEPS, Stage
-from tests.previous_release import RELEASE, shared_release
+from tests.acceptance.network_driver import STEPS, Stage
+from tests.support.cluster import Daemon, until
+from tests.support.cluster_fixtures import prepare_cluster
+from tests.support.previous_release import RELEASE, shared_release
 
 pytestmark = pytest.mark.slow("releases")
 

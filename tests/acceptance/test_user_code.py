@@ -9,9 +9,9 @@ import pytest
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import CallStatus, DeploymentStatus, ProcessorStatus
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.network_driver import Stage, stage
+from tests.acceptance.network_driver import Stage, stage
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 MISCHIEF = '''
 import asyncio, ctypes, math, os, sys, threading, time

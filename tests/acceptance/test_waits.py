@@ -13,8 +13,8 @@ import pytest
 
 from flowctl.client.local_flow import LocalFlow
 from flowctl.errors import CallFailed, InvalidInput
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import BACKENDS, start_cluster
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 RECIPE = """
 version: 1

@@ -19,9 +19,9 @@ import pytest
 import requests
 
 from flowctl import Flow, LocalFlow
-from tests.api import Api
-from tests.browser import open_page, start_browser
-from tests.cluster_fixtures import start_cluster
+from tests.support.api import Api
+from tests.support.browser import open_page, start_browser
+from tests.support.cluster_fixtures import start_cluster
 
 RECIPE = """network: shop
 processors:

@@ -15,10 +15,10 @@ import pytest
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls
-from tests.cluster import TIMEOUT, until
-from tests.cluster_fixtures import start_cluster
-from tests.environments import added_packages
-from tests.pages import ROOT
+from tests.support.cluster import TIMEOUT, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.environments import added_packages
+from tests.support.pages import ROOT
 
 SHOP = ROOT / "recipes" / "webshop"
 CUSTOMERS = """

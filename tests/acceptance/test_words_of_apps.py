@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.api import Api
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import start_cluster
+from tests.support.api import Api
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import start_cluster
 
 APP = """
 from flowctl import App, Composition

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Any
 
 from tests.bare_hosts.machines import ADMIN, Site
-from tests.cluster import until
-from tests.command import ROOT
+from tests.support.cluster import until
+from tests.support.command import ROOT
 
 SERVERS_HOST = "h1"
 BALANCE_LIMIT = 120

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from tests.bare_hosts.administrator import Administrator
 from tests.bare_hosts.machines import ADMIN
-from tests.cluster import TIMEOUT, until
+from tests.support.cluster import TIMEOUT, until
 
 _PORT = 8000
 _SERVER = f"""

@@ -10,12 +10,12 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from tests import missing_calls
 from tests.bare_hosts import ledger_app
 from tests.bare_hosts.administrator import SERVERS_HOST, Administrator, show
 from tests.bare_hosts.ledger_app import HOLD, LEDGER, is_long, summary, text_of
 from tests.bare_hosts.machines import ADMIN
-from tests.cluster import TIMEOUT, until
+from tests.support import missing_calls
+from tests.support.cluster import TIMEOUT, until
 
 APP = "ledger_app:app"
 EXECUTORS = 2 * ledger_app.CONCURRENCY

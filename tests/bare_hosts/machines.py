@@ -18,11 +18,11 @@ from pathlib import Path
 from typing import IO
 
 from tests.bare_hosts import downloads
-from tests.cluster import until
-from tests.command import ROOT
-from tests.needs import need, need_program
 from tests.servers import podman
 from tests.servers.podman import Podman
+from tests.support.cluster import until
+from tests.support.command import ROOT
+from tests.support.needs import need, need_program
 
 ADMIN = "admin"
 """The administrator's machine: it has this checkout with its environment, and the SSH key."""

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from flowctl.features.hosts.rules.servers import member_files
 from tests.bare_hosts.administrator import Administrator
 from tests.bare_hosts.machines import Site
-from tests.cluster import until
+from tests.support.cluster import until
 
 PAGE = "replicated-servers.md"
 MEMBERS = ("h1", "h2", "h3")

@@ -18,7 +18,7 @@ from tests.bare_hosts.chat import Chat, Line
 from tests.bare_hosts.load import EXECUTORS, Load, Tally
 from tests.bare_hosts.machines import ADMIN
 from tests.bare_hosts.members import await_health
-from tests.cluster import until
+from tests.support.cluster import until
 
 LONGEST_PAUSE = 60
 """Seconds without a result after the loss of one member."""

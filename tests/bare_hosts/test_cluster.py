@@ -10,7 +10,7 @@ import pytest
 from tests.bare_hosts.administrator import SERVERS_HOST, Administrator, Duration, timed
 from tests.bare_hosts.load import APP, EXECUTORS, Load
 from tests.bare_hosts.machines import ADMIN, Site
-from tests.command import ROOT
+from tests.support.command import ROOT
 
 HOSTS = ("h1", "h2", "h3")
 SLOTS = ("--slots", "4")

@@ -12,7 +12,7 @@ from tests.bare_hosts.chat import Chat
 from tests.bare_hosts.load import APP, Load
 from tests.bare_hosts.machines import ADMIN, Site
 from tests.bare_hosts.members import PAGE, SLOTS, await_health
-from tests.cluster import until
+from tests.support.cluster import until
 
 HOSTS = ("h1", "h2", "h3")
 RECIPE = """

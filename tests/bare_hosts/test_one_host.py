@@ -10,7 +10,7 @@ import pytest
 from tests.bare_hosts.administrator import Administrator
 from tests.bare_hosts.chat import Chat
 from tests.bare_hosts.machines import LONG, Site
-from tests.cluster import until
+from tests.support.cluster import until
 
 INSTALL = ("host", "install", "h1", "--servers", "h1")
 

@@ -10,7 +10,7 @@ import pytest
 from flowctl.base.config import passwords
 from tests.bare_hosts.administrator import Administrator
 from tests.bare_hosts.machines import ADMIN, Site
-from tests.cluster import until
+from tests.support.cluster import until
 
 HOST = "h1"
 """It carries everything, and is also the machine of the colleagues."""

@@ -21,8 +21,8 @@ from tests.bare_hosts import downloads
 from tests.bare_hosts.administrator import Administrator, timed
 from tests.bare_hosts.chat import Chat
 from tests.bare_hosts.machines import ADMIN, Site
-from tests.cluster import until
-from tests.command import ROOT
+from tests.support.cluster import until
+from tests.support.command import ROOT
 
 BACKUPS = "/var/backups/flowctl"
 SECRET = "the-payment-key"

@@ -39,7 +39,7 @@ from tests.bare_hosts.members import (
     roles,
 )
 from tests.bare_hosts.outages import HEADER, LONGEST_PAUSE, Outages
-from tests.cluster import until
+from tests.support.cluster import until
 
 _KILLED = 128 + signal.SIGKILL
 _WRITE_AHEAD_OF_STANDBYS = """

@@ -12,7 +12,7 @@ from flowctl.features.hosts.rules.servers.changes import FOLDER
 from flowctl.features.hosts.rules.servers.configuration import POSTGRES_PEM, RABBITMQ_PEM
 from tests.bare_hosts.administrator import Administrator
 from tests.bare_hosts.machines import ADMIN, Site
-from tests.cluster import until
+from tests.support.cluster import until
 
 ALIAS = "servers-alias"
 """Only `ssh` knows it."""

@@ -15,7 +15,7 @@ from tests.bare_hosts.administrator import SERVERS_HOST, Administrator, timed
 from tests.bare_hosts.load import APP, EXECUTORS, Load
 from tests.bare_hosts.machines import ADMIN, Site
 from tests.bare_hosts.members import MEMBERS, PATRONICTL, SLOTS, await_health
-from tests.previous_release import PREVIOUS, PreviousRelease
+from tests.support.previous_release import PREVIOUS, PreviousRelease
 
 HOSTS = ("h1", "h2", "h3")
 AUTHORITY = "/etc/ssl/cluster.pem"

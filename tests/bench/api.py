@@ -12,12 +12,12 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from flowctl import Flow
-from tests.api import Api
 from tests.bench.cluster import Cluster
 from tests.bench.figures import Notes
 from tests.bench.idle import start_cluster
 from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
+from tests.support.api import Api
 
 CONNECTIONS = 8
 PLACE = "/v1/networks/idle/sockets/p.f"

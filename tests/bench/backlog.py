@@ -24,9 +24,9 @@ from tests.bench.figures import Notes
 from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
 from tests.bench.race.marks import WARM, Marks, rate
-from tests.cluster import until
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
+from tests.support.cluster import until
 
 DRAINED = 20_000
 TOGETHER = 5_000

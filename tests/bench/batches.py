@@ -15,8 +15,8 @@ from tests.bench.idle import start_cluster
 from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
 from tests.bench.race.peers import HERE, OFFLINE, TIMEOUT
-from tests.cluster import Cluster
-from tests.environments import environment
+from tests.support.cluster import Cluster
+from tests.support.environments import environment
 
 SIZE, VALUES = 32, 6400
 DIRECT, RAY_SERVE = "called directly", "Ray Serve, in memory"

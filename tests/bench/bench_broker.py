@@ -22,7 +22,7 @@ from pathlib import Path
 from flowctl.broker.base import Broken, Broker, Delivery, QueueSpec
 from flowctl.broker.connect import open_broker
 from flowctl.model.ids import new_id
-from tests.inbox import outgoing
+from tests.support.inbox import outgoing
 
 BATCH = 64
 BODY = json.dumps({"order": 12345, "items": ["a", "b", "c"], "note": "x" * 160}).encode()

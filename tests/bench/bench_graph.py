@@ -18,7 +18,7 @@ from flowctl.features.graph.drawing.labels import Level
 from flowctl.features.graph.drawing.layout import Orient
 from flowctl.features.graph.drawing.picture import PictureOptions, draw, text
 from flowctl.features.monitoring.rules.build import Graph
-from tests.drawings import R1, graph, overlay
+from tests.support.drawings import R1, graph, overlay
 
 
 def flow(vertices: int, rng: random.Random) -> Graph:

@@ -9,7 +9,7 @@ from flowctl.services.calls import failed_calls, failures
 from tests.bench.figures import Notes
 from tests.bench.large import _connect, _databases, _open, best, history
 from tests.bench.options import Options
-from tests.planted_causes import PLANTED, subjects, trial
+from tests.support.planted_causes import PLANTED, subjects, trial
 
 TRIALS, RANDOM_TRIALS = 5, 200
 CALLS = 1_100_000

@@ -19,10 +19,10 @@ from tests.bench.options import Options
 from tests.bench.race.marks import WIDE, Marks, Stage, rate
 from tests.bench.race.peers import LARGE_PREFETCH, PACKAGES, Peer
 from tests.bench.race.project import Project
-from tests.cluster import Cluster, until
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 from tests.servers.redis import RedisServer
+from tests.support.cluster import Cluster, until
 
 RATE, LOST, NOT_ONCE = "calls a second", "lost tasks", "chords that did not fire once"
 PROCESSES = 2

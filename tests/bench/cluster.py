@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests import cluster
-from tests.cluster import until
+from tests.support import cluster
+from tests.support.cluster import until
 
 FLOWCTL = str(Path(sys.executable).with_name("flowctl"))
 SHORT_CLAIM = {"FLOWCTL_CLAIM_AFTER": "10"}

@@ -35,11 +35,11 @@ from flowctl.model.states import ProcessorStatus
 from flowctl.planning.health import Health
 from flowctl.services.control import Control, open_control
 from flowctl.services.queues import queues
-from tests import stores
 from tests.bench.figures import Notes
 from tests.bench.options import Options
-from tests.cluster import until
 from tests.servers.sshd import SshServer
+from tests.support import stores
+from tests.support.cluster import until
 
 PROCESSORS, MANY = 20, 200
 SIZE = (120, 40)

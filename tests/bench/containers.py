@@ -13,8 +13,8 @@ from flowctl import Flow
 from tests.bench.cluster import Cluster
 from tests.bench.figures import Notes
 from tests.bench.options import Options
-from tests.cluster import until
 from tests.servers.podman import Podman
+from tests.support.cluster import until
 
 TURNS = 20
 CALLS = 25

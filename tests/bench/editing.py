@@ -15,11 +15,11 @@ import psutil
 from flowctl.base.config.settings import load
 from flowctl.services.control import open_control
 from flowctl.services.networks import recipe_reading, recipes
-from tests import screen
 from tests.bench.cockpit import SILENT, Terminal
 from tests.bench.figures import Notes
 from tests.bench.options import Options
 from tests.bench.tables import EDITED
+from tests.support import screen
 
 PRESSES = 24
 """Number of key presses of each kind."""

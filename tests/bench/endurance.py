@@ -13,7 +13,7 @@ from tests.bench.figures import Notes
 from tests.bench.idle import start_cluster
 from tests.bench.names import OURS
 from tests.bench.options import Options
-from tests.cluster import until
+from tests.support.cluster import until
 
 STAGES = 10
 """The memory is read at the start, and after each tenth of the calls."""

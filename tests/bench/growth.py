@@ -26,8 +26,8 @@ import psutil
 from flowctl.services.control import Control
 from flowctl.tui.core.view_history import History, ViewLocation
 from tests.bench.cockpit import Terminal, filled_home, stir
-from tests.growth import VIEWS, Afternoon, count_objects, hire, watch
-from tests.screen import Screen, home, shop
+from tests.support.growth import VIEWS, Afternoon, count_objects, hire, watch
+from tests.support.screen import Screen, home, shop
 
 HOURS, SECONDS, CLERKS, LINES = 8.0, 8, 6, 8
 

@@ -26,11 +26,11 @@ from tests.bench.race.peers import CELERY_OPTIONS, PACKAGES, Peer
 from tests.bench.race.project import Project
 from tests.bench.race.steady import cpu_times, cpu_used, descendants_named
 from tests.bench.race.usage import Usage
-from tests.cluster import until
-from tests.environments import environment
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 from tests.servers.redis import RedisServer
+from tests.support.cluster import until
+from tests.support.environments import environment
 
 CONCURRENCY = 8
 TASKS = [f"report{number}" for number in range(60)]

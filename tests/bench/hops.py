@@ -18,7 +18,7 @@ from flowctl.services.networks import sockets
 from tests.bench.figures import Notes
 from tests.bench.idle import RECIPE
 from tests.chaos.pairs import pair
-from tests.cluster import until
+from tests.support.cluster import until
 
 CALLS = 8_000
 TRIPS = 100

@@ -14,9 +14,9 @@ from tests.bench.cluster import REAL_TIME, Cluster
 from tests.bench.figures import Notes
 from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
-from tests.cluster import until
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
+from tests.support.cluster import until
 
 SECONDS = 30.0
 WARM_UP = 5.0

@@ -11,7 +11,7 @@ from pathlib import Path
 from shutil import which
 
 from tests.bench.figures import log
-from tests.environments import environment
+from tests.support.environments import environment
 
 
 def earlier_python(commit: str) -> Path | None:

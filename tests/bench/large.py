@@ -34,8 +34,8 @@ from schedulerd.fleet.planner import Planner
 from schedulerd.policy import Policy
 from tests.bench.figures import Notes
 from tests.bench.options import Options
-from tests.fleets import SOURCE
 from tests.servers.postgres import PostgresServer
+from tests.support.fleets import SOURCE
 
 SIZES = {"processors": (100, 300, 1_000), "agents": (10, 100, 1_000)}
 CALLS = (10_000, 100_000, 1_000_000)

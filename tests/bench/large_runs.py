@@ -30,10 +30,10 @@ from flowctl.state.calls.call_rows import WITH_INPUT, call_row
 from flowctl.state.calls.run_rows import count_finished
 from flowctl.state.db.bulk_sql import insert_rows
 from flowctl.state.db.database import Repository, writing
-from tests import stores
 from tests.bench.figures import Notes
 from tests.bench.large import _connect, _databases, _open
 from tests.bench.options import Options
+from tests.support import stores
 
 CALLS = 100_000
 NOON = stores.NOON

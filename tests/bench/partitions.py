@@ -19,8 +19,8 @@ from tests.bench.options import Options
 from tests.bench.race import peers
 from tests.bench.race.marks import Marks, rate
 from tests.bench.race.peers import HERE, TIMEOUT
-from tests.cluster import Cluster, until
 from tests.servers.postgres import PostgresServer
+from tests.support.cluster import Cluster, until
 
 PARTITIONS, CALLS, BURST, MILLION = 10_000, 20_000, 100_000, 1_000_000
 FEW, MANY = "calls a second, 1,000 held", "calls a second, 1,000,000 held"

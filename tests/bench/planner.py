@@ -19,8 +19,8 @@ from flowctl.recipe.changes.diff import diff
 from flowctl.state.store import Store, open_store
 from tests.bench.figures import Notes
 from tests.bench.options import Options
-from tests.fleets import SOURCE, agent, apply_steps, fleet, processor
 from tests.servers.postgres import PostgresServer
+from tests.support.fleets import SOURCE, agent, apply_steps, fleet, processor
 
 AGENTS, SLOTS, DEPLOYMENTS = 1_000, 16, 10_000
 GIB = 2**30

@@ -13,7 +13,7 @@ from flowctl.state.store import open_store
 from tests.bench.figures import Notes
 from tests.bench.options import Options
 from tests.servers.postgres import PostgresServer
-from tests.stores import NOON, finished_commit, outgoing
+from tests.support.stores import NOON, finished_commit, outgoing
 
 BATCH, BATCHES = 64, 150
 BODY = b'{"row": [1, 2, 3], "name": "abcdefgh", "price": 12.5}'

@@ -13,11 +13,11 @@ from pathlib import Path
 from flowctl import Flow
 from flowctl.base import exit_codes
 from flowctl.planning.verdict import Action
-from tests import releases as simulated
 from tests.bench.cluster import Cluster
 from tests.bench.figures import Notes
 from tests.bench.options import Options
-from tests.cluster import until
+from tests.support import releases as simulated
+from tests.support.cluster import until
 
 RATE = 50
 KILL_AFTER = 12.0

@@ -21,8 +21,8 @@ from tests.bench.cluster import Cluster
 from tests.bench.figures import Notes
 from tests.bench.idle import RECIPE
 from tests.bench.options import Options
-from tests.cluster import until
 from tests.servers.postgres import PostgresServer
+from tests.support.cluster import until
 
 STAGES = 8
 """The size is read after each stage, which lasts as long as calls are kept."""

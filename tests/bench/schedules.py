@@ -25,9 +25,9 @@ from tests.bench.cluster import REAL_TIME, Cluster
 from tests.bench.figures import Notes
 from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
-from tests.cluster import until
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
+from tests.support.cluster import until
 
 ALL, DUE = 100_000, 10_000
 IDLE_SECONDS = 60.0

@@ -18,7 +18,7 @@ from tests.bench.figures import Notes
 from tests.bench.idle import start_cluster
 from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
-from tests.cluster import TIMEOUT, Cluster, until
+from tests.support.cluster import TIMEOUT, Cluster, until
 
 CALLS, ROW_BYTES = 100, 1000
 RECIPE = """network: streams

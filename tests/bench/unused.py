@@ -25,9 +25,9 @@ from tests.bench.figures import Notes
 from tests.bench.idle import family
 from tests.bench.names import OURS
 from tests.bench.options import Options
-from tests.cluster import until
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
+from tests.support.cluster import until
 
 PORTION = 100
 FIRST_CALLS = 15

@@ -26,8 +26,8 @@ from tests.bench.names import OURS
 from tests.bench.options import Options
 from tests.bench.race import passing
 from tests.bench.race.peers import HERE, OFFLINE, TIMEOUT, python
-from tests.cluster import Cluster
 from tests.servers import minio
+from tests.support.cluster import Cluster
 
 SIZE = int(os.environ.get("VALUE_MB", "1000")) * 10**6
 RECIPE = {

@@ -23,10 +23,10 @@ from tests.bench.options import Options
 from tests.bench.race.flow import NETWORK, FlowSystem
 from tests.bench.race.marks import WIDE, Marks, makespan
 from tests.bench.race.peers import HERE, Peer
-from tests.cluster import until
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 from tests.servers.redis import RedisServer
+from tests.support.cluster import until
 
 CALLS, SECONDS, AT_ONCE = 2000, 0.5, 500
 MANY, LONG = 10_000, 6.0

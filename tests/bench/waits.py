@@ -19,9 +19,9 @@ from tests.bench.figures import Notes
 from tests.bench.idle import family
 from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
-from tests.cluster import until
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
+from tests.support.cluster import until
 
 RUNS = 100_000
 WARM_UP, SECONDS = 3.0, 10.0

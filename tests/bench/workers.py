@@ -24,11 +24,11 @@ from flowctl.state.backends.connections import TOO_MANY
 from tests.bench.figures import Notes
 from tests.bench.idle import family
 from tests.bench.options import Options
-from tests.cluster import until
 from tests.faults import hosts, servers
 from tests.faults.scenario import Site
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
+from tests.support.cluster import until
 
 AGENTS, PER_AGENT, MAX_CONNECTIONS = 10, 20, 100
 CALLS = 10

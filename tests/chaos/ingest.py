@@ -23,8 +23,8 @@ from flowctl.errors import NotFound, Refused, Unavailable
 from flowctl.services.control import Control
 from tests.chaos.checker import Verdict
 from tests.chaos.runner import Producer, Trial
-from tests.cluster import Cluster, until
-from tests.pages import ROOT
+from tests.support.cluster import Cluster, until
+from tests.support.pages import ROOT
 
 EXAMPLE = ROOT / "recipes" / "ingest"
 with mock.patch.object(sys, "path", [str(EXAMPLE), *sys.path]):

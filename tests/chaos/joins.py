@@ -20,7 +20,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 from tests.chaos.checker import Verdict
 from tests.chaos.runner import Producer, Trial, applied, idle
-from tests.cluster import until
+from tests.support.cluster import until
 
 CODE = """
 import os

@@ -15,7 +15,7 @@ from flowctl.services.control import Control
 from tests.chaos import checker
 from tests.chaos.checker import Verdict
 from tests.chaos.runner import Producer, Trial, applied, idle
-from tests.cluster import until
+from tests.support.cluster import until
 
 STAGES = ("one", "two", "three")
 PLUGS = ["one.step-two.step", "two.step-three.step"]

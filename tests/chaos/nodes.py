@@ -9,10 +9,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
-from tests.ledger_site import LedgerSite, Processor, kill_together, open_ledger_site
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 from tests.servers.rabbitmq_nodes import await_all, three_nodes
+from tests.support.ledger_site import LedgerSite, Processor, kill_together, open_ledger_site
 
 COUNT = 2000
 LONGEST = 5.0

@@ -18,7 +18,7 @@ from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from tests.chaos.checker import Verdict
 from tests.chaos.runner import Producer, Trial, applied
-from tests.cluster import until
+from tests.support.cluster import until
 
 QUEUES = ("chaos.one.ordered", "chaos.one.shared", "chaos.two.shared")
 ACCOUNTS = 3

@@ -27,7 +27,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from tests.chaos.checker import Verdict
 from tests.chaos.runner import Producer, Trial, idle
-from tests.cluster import Cluster, until
+from tests.support.cluster import Cluster, until
 
 CODE = """
 from dataclasses import dataclass

@@ -24,7 +24,7 @@ import psutil
 from flowctl.errors import Unavailable
 from flowctl.services.control import Control
 from tests.chaos.checker import Verdict
-from tests.cluster import Cluster, until
+from tests.support.cluster import Cluster, until
 
 
 class Producer(threading.Thread, ABC):

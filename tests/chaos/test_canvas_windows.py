@@ -7,8 +7,8 @@ import pytest
 from tests.chaos.canvases import CANVASES, Canvases, has_ended, judge, recipe
 from tests.chaos.pairs import Servers, pair
 from tests.chaos.runner import wreak
-from tests.cluster import until
-from tests.cluster_fixtures import start_cluster
+from tests.support.cluster import until
+from tests.support.cluster_fixtures import start_cluster
 
 WINDOWS = ("worker.executed", "worker.committed", "worker.published")
 

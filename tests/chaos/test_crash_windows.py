@@ -11,8 +11,8 @@ from flowctl.model.ids import CallId, RunId, new_id
 from tests.chaos.checker import judge
 from tests.chaos.messages import PLUGS, STAGES, count_finished, drain, recipe, results
 from tests.chaos.runner import running_processors
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import BACKENDS, start_cluster
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import BACKENDS, start_cluster
 
 CALLS = 200
 WINDOWS = [

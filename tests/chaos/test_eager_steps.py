@@ -14,9 +14,9 @@ from flowctl import Flow, pipeline
 from flowctl.broker.base import Depth
 from flowctl.model.calls.call_queries import CallFilter
 from tests.chaos.pairs import pair
-from tests.cluster import TIMEOUT, until
-from tests.cluster_fixtures import start_cluster
-from tests.inbox import depth
+from tests.support.cluster import TIMEOUT, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.inbox import depth
 
 CODE = """
 import os, time

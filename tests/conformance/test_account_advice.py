@@ -12,10 +12,10 @@ from flowctl import LocalFlow
 from flowctl.base import exit_codes
 from flowctl.model.cluster.access import Role
 from flowctl.state.store import Store
-from tests.accounts import OWNER, Team
-from tests.advice import mentions, run_command
-from tests.scoped_app import flow, scatter
+from tests.apps.scoped_app import flow, scatter
 from tests.servers.postgres import PostgresServer
+from tests.support.accounts import OWNER, Team
+from tests.support.advice import mentions, run_command
 
 __all__ = ["flow"]
 

@@ -18,9 +18,9 @@ from flowctl.services import change_log
 from flowctl.services.access import accounts, tokens
 from flowctl.services.cluster import locks, processors
 from flowctl.services.control import Control, open_control
-from tests import stores
-from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import OWNER, Team
 
 QUEUE = "shop.store.save"
 

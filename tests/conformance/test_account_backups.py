@@ -10,10 +10,10 @@ import pytest
 from flowctl.errors import StateDenied
 from flowctl.model.cluster.access import Role
 from flowctl.state.requests.message_spool import MessageSpool
-from tests import stores
-from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
-from tests.stores import finished_commit, outgoing
+from tests.support import stores
+from tests.support.accounts import OWNER, Team
+from tests.support.stores import finished_commit, outgoing
 
 
 @pytest.fixture

@@ -12,10 +12,17 @@ from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.stored_values import StoredValue
 from flowctl.portable.tasks.run_summaries import Parts
 from flowctl.state.accounts.account_rules import RULES
-from tests import stores
-from tests.accounts import OWNER, Team
-from tests.canvases import failure_commit, launch_commit, parallel, pipeline, step, success_commit
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import OWNER, Team
+from tests.support.canvases import (
+    failure_commit,
+    launch_commit,
+    parallel,
+    pipeline,
+    step,
+    success_commit,
+)
 
 
 @pytest.fixture(scope="module")

@@ -17,9 +17,9 @@ from flowctl.model.cluster.alerts import Alert
 from flowctl.model.cluster.journal import Author
 from flowctl.services.access import secret_values
 from flowctl.services.control import Control, open_control
-from tests import stores
-from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import OWNER, Team
 
 RECIPIENT = "layoffs@example.org"
 TABLES = ("alert_channel", "alert", "event", "journal")

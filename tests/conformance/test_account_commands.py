@@ -13,9 +13,9 @@ from flowctl.errors import Denied
 from flowctl.model.cluster.access import Role
 from flowctl.services.calls import celery_commands
 from flowctl.services.control import Control, open_control
-from tests import stores
-from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
 
 MESSAGE = ["application/json", "utf-8", "e30="]
 

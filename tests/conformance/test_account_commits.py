@@ -15,10 +15,10 @@ from flowctl.model.cluster.access import Role
 from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
-from tests import stores
-from tests.accounts import OWNER, Team
-from tests.repositories import Repository
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import OWNER, Team
+from tests.support.repositories import Repository
 
 
 def test_operator_restart_keeps_the_git_commit(

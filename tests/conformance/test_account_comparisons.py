@@ -12,9 +12,9 @@ from flowctl.model.local_run import SocketInputs
 from flowctl.services.control import open_control
 from flowctl.services.local import local
 from flowctl.services.networks import recipe_reading
-from tests.accounts import OWNER, Team
-from tests.command import Command
 from tests.servers.postgres import PostgresServer
+from tests.support.accounts import OWNER, Team
+from tests.support.command import Command
 
 
 def test_only_accounts_that_read_payloads_compare(

@@ -17,10 +17,12 @@ from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId, RunId, steps_of
 from flowctl.model.networks.flow import PlugKind, PlugSpec
 from flowctl.model.states import CallStatus
-from tests import stores
-from tests.accounts import OWNER, Team
-from tests.cancellation_keys import stored_keys
-from tests.canvases import (
+from tests.conformance.test_partitions import ONE, Line
+from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import OWNER, Team
+from tests.support.cancellation_keys import stored_keys
+from tests.support.canvases import (
     cancel_commit,
     failure_commit,
     parallel,
@@ -31,8 +33,6 @@ from tests.canvases import (
     success_commit,
     value_of,
 )
-from tests.conformance.test_partitions import ONE, Line
-from tests.servers.postgres import PostgresServer
 
 PLUGS = (
     PlugSpec(source="parse.rows", target="store.save"),

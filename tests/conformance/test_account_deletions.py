@@ -25,10 +25,10 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.networks import sockets, undo
 from flowctl.services.queues import queues, trash
 from schedulerd.queues.queue_requests import QueueRequests
-from tests import stores
-from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
+from tests.support import stores
+from tests.support.accounts import OWNER, Team
 
 NETWORK = f"n{new_id()[-8:]}"
 SAVE = f"{NETWORK}.store.save"

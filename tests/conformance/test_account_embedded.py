@@ -16,10 +16,10 @@ from flowctl.model.networks.locks import Lock
 from flowctl.recipe.load.nodes import no_source
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import outdated_copies
-from tests import stores
-from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
-from tests.stores import apply, processor
+from tests.support import stores
+from tests.support.accounts import Team
+from tests.support.stores import apply, processor
 
 PAY = ProcessorSpec(name="pay", source=no_source("pay"), network="billing", concurrency=0)
 

@@ -18,9 +18,9 @@ from flowctl.services import change_log
 from flowctl.services.cluster import fleet, processors, socket_pauses
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import undo
-from tests import stores
-from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import OWNER, Team
 
 PARSE = "WHERE network = 'shop' AND name = 'parse'"
 CHANGES = {

@@ -17,9 +17,9 @@ from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Task
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
-from tests import canvases, stores
-from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
+from tests.support import canvases, stores
+from tests.support.accounts import OWNER, Team
 
 HOSTS = ("h1", "h2")
 _CALL = """INSERT INTO call SELECT (jsonb_populate_record(call, '{{"seq": 99, "id": "new", "agent": "{host}"}}')).*

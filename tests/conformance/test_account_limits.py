@@ -33,11 +33,11 @@ from flowctl.services.networks import networks, sockets, undo
 from flowctl.services.queues import queues
 from flowctl.services.records import call_changes
 from flowctl.services.runs import run_cancellations
-from tests import stores
-from tests.accounts import OWNER, Team
-from tests.advice import run_command
-from tests.cancellation_keys import stored_keys
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import OWNER, Team
+from tests.support.advice import run_command
+from tests.support.cancellation_keys import stored_keys
 
 DEVELOPERS = "developer admin api"
 OPERATORS = f"operator {DEVELOPERS}"

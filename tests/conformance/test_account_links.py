@@ -16,9 +16,9 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec
 from flowctl.services.calls import calls, retry_checks
 from flowctl.services.control import open_control
-from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
-from tests.stores import apply, call, processor, shop
+from tests.support.accounts import OWNER, Team
+from tests.support.stores import apply, call, processor, shop
 
 
 @pytest.fixture(scope="module")

@@ -11,9 +11,9 @@ from flowctl.model.calls.call_events import Mark
 from flowctl.model.cluster.access import Role
 from flowctl.state.db.drivers import Mode
 from flowctl.state.store import Store
-from tests import stores
-from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
 
 PLACE, GONE = ("shop", "parse"), ("shop", "removed")
 

@@ -26,10 +26,10 @@ from flowctl.state.db import catalogue
 from flowctl.state.db.all_tables import ALL
 from flowctl.state.db.tables import table_name
 from flowctl.state.store import open_store
-from tests import stores
-from tests.accounts import OWNER, Team
-from tests.cluster import until
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import OWNER, Team
+from tests.support.cluster import until
 
 TABLES = sorted({*map(table_name, ALL), "schema_version"})
 SHARED = {"schema_version", "counter", "secret_key", "node", "agent", "scheduler", "library", "retention", "rulebook", "value_store"}  # fmt: skip

@@ -15,9 +15,9 @@ from flowctl.services import change_log
 from flowctl.services.cluster import processors
 from flowctl.services.control import open_control
 from flowctl.services.networks import outdated_copies, undo
-from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
-from tests.stores import apply, processor
+from tests.support.accounts import Team
+from tests.support.stores import apply, processor
 
 
 def billing(timeout: float) -> NetworkSpec:

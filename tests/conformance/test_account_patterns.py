@@ -8,9 +8,9 @@ from contextlib import closing
 import pytest
 
 from flowctl.model.cluster.access import Role
-from tests import stores
-from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
 
 NETWORKS = ("shop", "shop--staging", "shop--pr-1", "web_shop", "web-shop")
 

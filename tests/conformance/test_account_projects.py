@@ -11,9 +11,9 @@ from flowctl.errors import Denied, NotFound
 from flowctl.model.cluster.access import Role
 from flowctl.model.networks import snapshots
 from flowctl.model.networks.flow import Source, SourceKind
-from tests import stores
-from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
 
 
 def test_rights_to_uploaded_files(shared_postgres: PostgresServer) -> None:

@@ -24,9 +24,9 @@ from flowctl.services.control import Control, LazyBroker, open_control
 from flowctl.services.requested_queues import RequestedQueues
 from flowctl.services.runs.traced_runs import RunReader
 from flowctl.tui.commands.rights import denied_actions
-from tests import stores
-from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import OWNER, Team
 
 QUEUE = "shop.parse.rows"
 

@@ -17,9 +17,9 @@ from flowctl.model.networks.flow import PlugSpec
 from flowctl.model.networks.locks import Lock
 from flowctl.services.logs.logs import Filter
 from flowctl.state.store import Store
-from tests import stores
-from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import OWNER, Team
 
 PARSE, STORE, OTHER = "shop.parse.rows", "shop.store.save", "orders.parse.rows"
 QUEUE = RequestKind.QUEUE

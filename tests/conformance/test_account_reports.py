@@ -17,9 +17,9 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.cluster.access import Role
 from flowctl.model.states import CallStatus
 from flowctl.services.control import open_control
-from tests import stores
-from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
 
 INPUT = "card-7f3a9c"
 ACCOUNTS = {

@@ -14,10 +14,10 @@ from flowctl.model.ids import CallId, alone
 from flowctl.model.states import CallStatus
 from flowctl.services.control import open_control
 from flowctl.services.records import retention
-from tests import stores
-from tests.accounts import Team
-from tests.cancellation_keys import stored_keys
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
+from tests.support.cancellation_keys import stored_keys
 
 
 @pytest.fixture

@@ -28,9 +28,9 @@ from flowctl.recipe.changes.diff import diff
 from flowctl.state.calls.commit import Recorder
 from flowctl.state.db.postgres_commit import MANY_CALLS
 from flowctl.state.store import Store
-from tests import stores
-from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import OWNER, Team
 
 _NUMBERS = count()
 

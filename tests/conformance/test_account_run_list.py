@@ -11,9 +11,9 @@ from flowctl.model.states import CallStatus
 from flowctl.output.presenters import kinds
 from flowctl.output.presenters.selection import Selection
 from flowctl.services.control import open_control
-from tests import approvals, stores
-from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
+from tests.support import approvals, stores
+from tests.support.accounts import Team
 
 
 def test_limited_accounts_list_their_runs(shared_postgres: PostgresServer, tmp_path: Path) -> None:

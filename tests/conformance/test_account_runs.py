@@ -18,9 +18,18 @@ from flowctl.services.control import Control
 from flowctl.services.records import input_search, keys
 from flowctl.services.runs import tagged_cancellations, tagged_deletions
 from flowctl.state.store import Store
-from tests.accounts import OWNER, Team
-from tests.billing_app import BROKEN, PLANS, bill, end_delays, flow, provision, run_plan, summarize
+from tests.apps.billing_app import (
+    BROKEN,
+    PLANS,
+    bill,
+    end_delays,
+    flow,
+    provision,
+    run_plan,
+    summarize,
+)
 from tests.servers.postgres import PostgresServer
+from tests.support.accounts import OWNER, Team
 
 __all__ = ["flow"]
 

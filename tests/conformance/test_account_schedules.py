@@ -19,9 +19,9 @@ from flowctl.services.calls import keyed_schedules
 from flowctl.services.control import Control, LazyBroker
 from flowctl.services.leader.flow_cache import FlowCache
 from schedulerd.schedules.cron import Cron
-from tests import stores
-from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import OWNER, Team
 
 NEW = keyed_schedules.NewSchedule("acme", Schedule(every=60, payload='{"a":1}'), ("tenant=acme",))
 OF_TENANT = ScheduleFilter(network="shop", tags=("tenant=acme",))

@@ -11,9 +11,9 @@ from flowctl.errors import Denied, NotFound
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.alerts import StoredChannel
 from flowctl.model.networks.secret import Secret, SecretKey, SecretReference
-from tests import stores
-from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
 
 
 @pytest.fixture(scope="module")

@@ -8,9 +8,9 @@ import pytest
 
 from flowctl.model.calls.tags import Tag
 from flowctl.model.cluster.access import Role
-from tests import stores
-from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import OWNER, Team
 
 INSERT = (
     "INSERT INTO run_tag VALUES ('{}', 'order', '{}', '{}', 'shop', '{}', 0) ON CONFLICT DO NOTHING"

@@ -18,10 +18,10 @@ from flowctl.output.render.calls.waterfall import terminal_lines
 from flowctl.services.control import Control, open_control
 from flowctl.services.runs import run_loader
 from flowctl.services.runs.traced_runs import RunReader
-from tests import stores
-from tests.accounts import Team
-from tests.canvases import parallel, returned_commit, success_commit
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
+from tests.support.canvases import parallel, returned_commit, success_commit
 
 NAMES = ("recorded", "waiting1", "waiting2")
 

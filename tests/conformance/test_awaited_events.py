@@ -18,8 +18,19 @@ from flowctl.model.cluster.retention import Age
 from flowctl.services.calls import approvals, replays
 from flowctl.services.records import retention
 from flowctl.services.waits import waits
-from tests.event_app import Bank, Extension, Payment, app, book, dun, extended, paid, review, trial
-from tests.scoped_app import flow, retry
+from tests.apps.event_app import (
+    Bank,
+    Extension,
+    Payment,
+    app,
+    book,
+    dun,
+    extended,
+    paid,
+    review,
+    trial,
+)
+from tests.apps.scoped_app import flow, retry
 
 __all__ = ["flow"]
 

@@ -25,9 +25,9 @@ from flowctl.services.queues import queues
 from flowctl.services.records import retention
 from flowctl.services.runs import removed_failures
 from flowctl.state.store import Store
-from tests import stores
-from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
 
 
 def fail_awaited(store: Store, name: str) -> Call:

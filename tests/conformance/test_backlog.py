@@ -38,7 +38,7 @@ from flowctl.state.db.all_tables import ALL
 from flowctl.state.db.fields import JsonColumn
 from flowctl.state.db.tables import table_name
 from schedulerd.queues import outbox, unrun_calls
-from tests import stores
+from tests.support import stores
 
 PLUG = PlugSpec(name="a.split-b.work", source="a.split", target="b.work")
 GATHER = PlugSpec(name="b.work-b.collect", source="b.work", target="b.collect", gather="a.split")

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from flowctl.broker.base import Broker
-from tests.inbox import depth, publish
+from tests.support.inbox import depth, publish
 
 
 def test_a_healthy_broker_accepts_messages(

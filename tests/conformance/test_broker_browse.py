@@ -8,7 +8,7 @@ import pytest
 
 from flowctl.broker.base import Broker, QueueSpec
 from flowctl.errors import NotFound
-from tests.inbox import publish
+from tests.support.inbox import publish
 
 
 def test_everything_is_read_in_order(

@@ -10,7 +10,7 @@ import pytest
 
 from flowctl.broker.base import Broken, Broker, Delivery, QueueSpec
 from flowctl.errors import NotFound
-from tests.inbox import (
+from tests.support.inbox import (
     TIMEOUT,
     Inbox,
     consume_into_inbox,

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 from flowctl.broker.base import Broker
-from tests.broker_program import BATCH
-from tests.inbox import Inbox, consume_into_inbox, depth, publish, until, until_ready
-from tests.programs import Program
+from tests.support.broker_program import BATCH
+from tests.support.inbox import Inbox, consume_into_inbox, depth, publish, until, until_ready
+from tests.support.programs import Program
 
 Start = Callable[..., Program]
 

@@ -8,8 +8,8 @@ import pytest
 
 from flowctl.broker.base import Broker, QueueSpec
 from flowctl.model.calls.messages import Outgoing
-from tests.earlier_delays import delay_in_broker
-from tests.inbox import consume_into_inbox, outgoing, publish, until_ready
+from tests.support.earlier_delays import delay_in_broker
+from tests.support.inbox import consume_into_inbox, outgoing, publish, until_ready
 
 
 def export_all(broker: Broker, *queues: str) -> list[Outgoing]:

@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 from flowctl.broker.base import Broker
 from flowctl.model.ids import new_id
-from tests.earlier_delays import delay_in_broker
-from tests.inbox import outgoing, publish
+from tests.support.earlier_delays import delay_in_broker
+from tests.support.inbox import outgoing, publish
 
 Name = Callable[[str], str]
 

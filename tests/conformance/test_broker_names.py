@@ -14,7 +14,7 @@ from flowctl.model.ids import new_id
 from flowctl.model.networks.flow import PlugSpec
 from flowctl.model.networks.naming import plug_queue
 from flowctl.recipe.load.wiring import LONGEST_QUEUE
-from tests.inbox import Inbox, message
+from tests.support.inbox import Inbox, message
 
 SIZES = st.integers(10, 63) | st.just(63)
 IDS = st.integers(1, 255) | st.just(255)

@@ -12,7 +12,7 @@ from flowctl.broker.base import Broker, QueueSpec
 from flowctl.errors import PublishFailed
 from flowctl.model.calls.messages import Gather, Message, Outgoing
 from flowctl.model.calls.values import MAX_SENT
-from tests.inbox import (
+from tests.support.inbox import (
     TIMEOUT,
     consume_into_inbox,
     depth,

@@ -10,7 +10,7 @@ import pytest
 from flowctl.broker.base import Broker, QueueSpec
 from flowctl.errors import NotFound, PublishFailed, QueueMismatch
 from flowctl.model.calls.messages import Outgoing
-from tests.inbox import (
+from tests.support.inbox import (
     Inbox,
     consume_into_inbox,
     depth,

@@ -14,7 +14,7 @@ from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import Failure, Message, Outgoing
 from flowctl.model.calls.values import MAX_REPLIED, Value
 from flowctl.model.states import CallStatus
-from tests.inbox import TIMEOUT, Inbox, consume_into_inbox, message, until
+from tests.support.inbox import TIMEOUT, Inbox, consume_into_inbox, message, until
 
 Connect = Callable[[], Broker]
 

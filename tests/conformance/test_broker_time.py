@@ -8,8 +8,8 @@ from collections.abc import Callable
 import pytest
 
 from flowctl.broker.base import Broker, QueueSpec
-from tests.earlier_delays import delay_in_broker
-from tests.inbox import consume_into_inbox, depth, outgoing, publish, until, until_ready
+from tests.support.earlier_delays import delay_in_broker
+from tests.support.inbox import consume_into_inbox, depth, outgoing, publish, until, until_ready
 
 Name = Callable[[str], str]
 

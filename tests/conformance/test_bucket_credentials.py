@@ -18,9 +18,9 @@ from flowctl.portable.formats.references import LARGE, ids_in
 from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control
 from flowctl.services.values import bucket_clients, buckets, configuration, payloads
-from tests import stores
-from tests.needs import need
 from tests.servers import minio
+from tests.support import stores
+from tests.support.needs import need
 
 pytestmark = pytest.mark.slow("servers")
 CONTENT = os.urandom(LARGE + 1)

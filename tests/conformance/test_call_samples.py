@@ -10,7 +10,7 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.states import CallStatus
 from flowctl.state.calls import call_samples
 from flowctl.state.store import Store
-from tests.stores import NOON, finished_commit
+from tests.support.stores import NOON, finished_commit
 
 ROWS = CallFilter(network="shop", processor="parse", socket="parse.rows")
 FINISHED, FAILED = (replace(ROWS, status=(s,)) for s in (CallStatus.FINISHED, CallStatus.FAILED))

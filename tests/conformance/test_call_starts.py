@@ -24,8 +24,8 @@ from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.fields import micros
 from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.store import Store, open_store
-from tests import stores
-from tests.stores import finished_commit, message, outgoing
+from tests.support import stores
+from tests.support.stores import finished_commit, message, outgoing
 
 
 def test_an_attempt_starts_once_until_it_is_retried(store: Store) -> None:

@@ -30,7 +30,7 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.networks import networks
 from flowctl.services.queues import queues
 from flowctl.state.store import Store
-from tests import stores
+from tests.support import stores
 
 ONE, TWO = [calls.json_payload("1")], [calls.json_payload("2")]
 HOUR = 3600.0

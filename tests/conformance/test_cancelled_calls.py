@@ -31,7 +31,7 @@ from flowctl.state.calls.dropped import drop
 from flowctl.state.db.drivers import Mode
 from flowctl.state.db.rows import delete
 from flowctl.state.db.traffic_tables import CallRow
-from tests.scoped_app import flow, retry  # noqa: F401 - a fixture
+from tests.apps.scoped_app import flow, retry  # noqa: F401 - a fixture
 from tests.unit.client.test_open_steps import request
 
 app = App("orders")

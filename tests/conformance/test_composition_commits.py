@@ -31,9 +31,9 @@ from flowctl.state.db.drivers import Mode
 from flowctl.state.schema import Schema
 from flowctl.state.store import Store, open_store
 from schedulerd.queues.unrun_calls import UnrunCalls
-from tests import stores
-from tests.cancellation_keys import stored_keys
-from tests.canvases import (
+from tests.support import stores
+from tests.support.cancellation_keys import stored_keys
+from tests.support.canvases import (
     cancel_commit,
     evaluate,
     failure_commit,
@@ -47,7 +47,7 @@ from tests.canvases import (
     success_commit,
     value_of,
 )
-from tests.previous_release import PREVIOUS
+from tests.support.previous_release import PREVIOUS
 
 ONE = pipeline(step())
 

@@ -15,7 +15,7 @@ from flowctl.services.calls import cancellations, replays, unhandled_failures
 from flowctl.services.networks import undo as undoing
 from flowctl.services.queues import queues
 from flowctl.state.store import Store
-from tests.scoped_app import (
+from tests.apps.scoped_app import (
     BROKEN,
     PLANS,
     RAN,

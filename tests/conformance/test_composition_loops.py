@@ -17,7 +17,7 @@ from flowctl.services.calls import cancellations, outcomes, queued, replays, res
 from flowctl.state.calls import long_runs
 from flowctl.state.db.database import Database
 from flowctl.state.store import Store
-from tests.scoped_app import (
+from tests.apps.scoped_app import (
     BROKEN,
     PLANS,
     RAN,

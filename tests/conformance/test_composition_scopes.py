@@ -18,8 +18,7 @@ from flowctl.model.networks.flow import NetworkSpec, PlugSpec
 from flowctl.services.calls import cancellations
 from flowctl.services.runs import removed_failures
 from flowctl.state.store import Store
-from tests import stores
-from tests.scoped_app import (
+from tests.apps.scoped_app import (
     BROKEN,
     PLANS,
     RAN,
@@ -39,6 +38,7 @@ from tests.scoped_app import (
     waiting,
     work,
 )
+from tests.support import stores
 
 __all__ = ["flow"]
 

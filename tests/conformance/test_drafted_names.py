@@ -13,7 +13,7 @@ from flowctl.services.editing import drafts
 from flowctl.services.networks import recipe_reading, recipes, renaming, undo
 from flowctl.services.networks.network_edits import without_processor
 from flowctl.state.store import Store
-from tests import screen
+from tests.support import screen
 
 
 @pytest.fixture

@@ -25,10 +25,7 @@ from flowctl.services.runs import run_loader
 from flowctl.services.runs.traced_runs import RunReader
 from flowctl.state.calls.calls import Calls
 from flowctl.state.store import Store
-from tests import stores
-from tests.bench import large_runs
-from tests.database_work import work_of
-from tests.scoped_app import (
+from tests.apps.scoped_app import (
     BROKEN,
     PLANS,
     calls_at,
@@ -45,6 +42,9 @@ from tests.scoped_app import (
     waiting,
     work,
 )
+from tests.bench import large_runs
+from tests.support import stores
+from tests.support.database_work import work_of
 
 __all__ = ["flow"]
 NAMES = [f"doc{number}" for number in range(1, 21)]

@@ -14,9 +14,9 @@ from flowctl.model.cluster.access import Right, Role
 from flowctl.services.access import tokens
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import networks, recipe_reading, recipes, undo
-from tests.accounts import OWNER, Team
-from tests.screen import home, shop
 from tests.servers.postgres import PostgresServer
+from tests.support.accounts import OWNER, Team
+from tests.support.screen import home, shop
 
 
 def create(control: Control, name: str = "shop") -> str:

@@ -21,7 +21,7 @@ from flowctl.state.db.drivers import Mode
 from flowctl.state.store import Store
 from schedulerd.policy import Policy
 from schedulerd.retention import retire
-from tests.stores import finished_commit
+from tests.support.stores import finished_commit
 
 GIB = 1024**3
 GROWS = "the database has 2 GiB, and grows by 48 GiB a day; "

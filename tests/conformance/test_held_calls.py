@@ -9,7 +9,7 @@ from flowctl.model.calls.messages import Message, Outgoing, SendOptions
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.state.store import Store
-from tests import stores
+from tests.support import stores
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 SOCKET = "shop.orders.check"

@@ -16,7 +16,7 @@ import pytest
 from agentd.machine.inputs import Key, MessageArrived
 from agentd.supervisor.idle_queues import IdleQueues
 from flowctl.broker.base import Broker, QueueSpec
-from tests.inbox import TIMEOUT, consume_into_inbox, depth, publish, until, until_ready
+from tests.support.inbox import TIMEOUT, consume_into_inbox, depth, publish, until, until_ready
 
 Name = Callable[[str], str]
 DIES = """

@@ -20,7 +20,7 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.networks import applying, recipe_reading, recipes, renaming
 from flowctl.services.records import call_changes
 from flowctl.state.store import open_store
-from tests import stores
+from tests.support import stores
 
 RECIPE = """\
 # Sells tea.

@@ -16,7 +16,7 @@ from flowctl.model.networks.limits import PartitionLimit
 from flowctl.services.networks import renaming
 from flowctl.services.runs import removed_failures
 from flowctl.services.waits import waits
-from tests.scoped_app import flow, retry  # noqa: F401 - a fixture
+from tests.apps.scoped_app import flow, retry  # noqa: F401 - a fixture
 
 app = App("orders")
 review = app.approval("review", str)

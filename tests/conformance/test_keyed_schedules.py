@@ -37,8 +37,8 @@ from flowctl.services.networks import affected, affected_schedules, sockets, und
 from flowctl.state.store import Store
 from schedulerd.schedules import cron as cron_module
 from schedulerd.schedules.cron import Cron
-from tests import stores
-from tests.scheduler_fixtures import HandClock
+from tests.support import stores
+from tests.support.scheduler_fixtures import HandClock
 
 QUEUE = "shop.tasks.report"
 

@@ -37,8 +37,8 @@ from flowctl.state.calls.outbox import put
 from flowctl.state.db.drivers import Mode
 from flowctl.state.networks.name_changes import socket_names
 from flowctl.state.store import open_store
-from tests import stores
-from tests.stores import apply, outgoing, processor
+from tests.support import stores
+from tests.support.stores import apply, outgoing, processor
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from flowctl.services.calls import cancellations
 from flowctl.services.cluster import locks
 from flowctl.services.queues import queues
 from tests.conformance.test_orphans import Open, connect, shop, waiting
-from tests.stores import apply, outgoing, processor
+from tests.support.stores import apply, outgoing, processor
 
 __all__ = ["connect", "shop", "waiting"]
 

@@ -31,9 +31,9 @@ from flowctl.services.networks import networks, recipe_reading, recipes, sockets
 from flowctl.services.queues import queues
 from flowctl.services.records import retention
 from flowctl.state.store import Store
-from tests import stores
-from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
 
 SHOP = stores.shop(
     processors=(*stores.shop().processors, stores.processor("till", "receipt")),

@@ -18,10 +18,10 @@ from flowctl.services.control import open_control
 from flowctl.services.networks import sockets
 from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.store import Store, open_store
-from tests import stores
-from tests.attributes import FULL_MESSAGE
-from tests.canvases import launch_commit, pipeline, step, success_commit
-from tests.inbox import consume_into_inbox
+from tests.support import stores
+from tests.support.attributes import FULL_MESSAGE
+from tests.support.canvases import launch_commit, pipeline, step, success_commit
+from tests.support.inbox import consume_into_inbox
 
 QUEUE = "shop.store.save"
 SENT = Outgoing(queue=QUEUE, message=FULL_MESSAGE)

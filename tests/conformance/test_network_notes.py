@@ -7,7 +7,7 @@ import pytest
 from flowctl.model.networks.comments import Comment
 from flowctl.state.db.drivers import Mode
 from flowctl.state.store import open_store
-from tests.stores import apply, shop
+from tests.support.stores import apply, shop
 
 
 @pytest.mark.parametrize("kind", ["sqlite", "postgres"])

@@ -22,12 +22,12 @@ from flowctl.model.cluster.backups import NIGHTLY, BackupRecord
 from flowctl.services.access import accounts
 from flowctl.services.control import open_control
 from flowctl.services.maintenance import missing_credentials
-from tests import stores
-from tests.accounts import OWNER, Team
-from tests.needs import need
 from tests.servers import minio
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
+from tests.support import stores
+from tests.support.accounts import OWNER, Team
+from tests.support.needs import need
 
 pytestmark = pytest.mark.slow("servers")
 

@@ -33,9 +33,9 @@ from flowctl.services.operations import OPERATIONS, find
 from flowctl.services.queues import backlog, queues, trash
 from flowctl.services.records import call_changes, retention
 from flowctl.services.runs import removed_failures
-from tests import stores
-from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import OWNER, Team
 
 ROLES = (Role.VIEWER, Role.OPERATOR, Role.DEVELOPER, Role.ADMIN)
 RECIPE = """

@@ -16,9 +16,9 @@ from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import new_id
 from flowctl.recipe.load.parse import parse
 from flowctl.services.control import Control, open_control
-from tests import stores
-from tests.cluster import until
-from tests.inbox import TIMEOUT, publish
+from tests.support import stores
+from tests.support.cluster import until
+from tests.support.inbox import TIMEOUT, publish
 
 RECIPE = """network: %s
 processors:

@@ -16,7 +16,7 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.networks import networks
 from flowctl.services.queues import orphaned_queues, queues
 from flowctl.services.records import retention
-from tests.stores import apply, migrate, outgoing, processor
+from tests.support.stores import apply, migrate, outgoing, processor
 
 Open = Callable[[], AbstractContextManager[Control]]
 

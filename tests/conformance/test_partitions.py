@@ -25,9 +25,9 @@ from flowctl.planning.unrun_calls import Destination, UnrunCall
 from flowctl.state.db.database import Mode
 from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.store import Store, open_store
-from tests import stores
-from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
 
 SOCKET = "shop.p.sync"
 ONE = PartitionLimit(by="key", concurrency=1)

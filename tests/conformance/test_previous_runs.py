@@ -29,8 +29,8 @@ from flowctl.state.db.rows import insert
 from flowctl.state.db.traffic_tables import FireRow, SchedulerRow
 from flowctl.state.schema import Schema
 from schedulerd.queues.previous_queues import DrainWatch
-from tests.previous_release import RELEASE
-from tests.stores import NOON, apply, finished_commit, outgoing, processor, shop
+from tests.support.previous_release import RELEASE
+from tests.support.stores import NOON, apply, finished_commit, outgoing, processor, shop
 
 SAVE = "shop.parse.rows-store.save"
 LOG = "shop.parse.tick-log.line"

@@ -18,7 +18,7 @@ from flowctl.services.control import Control, LazyBroker
 from flowctl.services.priority_broker import PriorityBroker
 from flowctl.services.queues import queues
 from flowctl.state.store import open_store
-from tests import stores
+from tests.support import stores
 
 RECIPE = """network: %s
 processors:

@@ -22,8 +22,8 @@ from flowctl.services.control import open_control
 from flowctl.services.queues import backlog, queues, unrun_calls
 from flowctl.services.runs import run_cancellations, run_list
 from flowctl.services.runs.traced_runs import RunReader
-from tests import stores
-from tests.cluster import until
+from tests.support import stores
+from tests.support.cluster import until
 
 
 class Stage:

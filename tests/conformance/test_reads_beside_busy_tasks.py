@@ -16,8 +16,8 @@ from flowctl.services.calls import activity
 from flowctl.services.control import open_control
 from flowctl.services.records import stream
 from flowctl.services.records.stream import EventFilter
-from tests.database_work import work_of
-from tests.stores import NOON, finished_commit
+from tests.support.database_work import work_of
+from tests.support.stores import NOON, finished_commit
 
 FAILED = {"status": CallStatus.FAILED, "failure": Failure(type="ValueError", message="broken")}
 RARE = activity.Subject("shop", ("store",), "store.rare")

@@ -13,11 +13,11 @@ from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.fleet import LongCall
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
-from tests import stores
-from tests.accounts import Team
 from tests.conformance.test_state_rollouts import connect
 from tests.servers.postgres import PostgresServer
-from tests.stores import NOON
+from tests.support import stores
+from tests.support.accounts import Team
+from tests.support.stores import NOON
 
 
 def record(store: Store, name: str, status: CallStatus, error: str, **fields: Any) -> None:

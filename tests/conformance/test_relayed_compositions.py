@@ -22,7 +22,7 @@ from flowctl.services.queues import queues, unrun_calls
 from flowctl.state.calls import canvas_ends
 from flowctl.state.db.drivers import Mode
 from flowctl.state.store import Store
-from tests.scoped_app import (
+from tests.apps.scoped_app import (
     BROKEN,
     PLANS,
     RAN,

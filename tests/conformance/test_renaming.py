@@ -20,7 +20,7 @@ from flowctl.services.cluster import locks, processors
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import renamed_queues, renaming, undo
 from flowctl.services.queues import queues
-from tests.stores import apply, outgoing, processor
+from tests.support.stores import apply, outgoing, processor
 
 COUNT = 250
 

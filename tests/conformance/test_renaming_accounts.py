@@ -11,9 +11,9 @@ from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.cluster.access import Role
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
-from tests import stores
-from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
 
 
 @pytest.fixture

@@ -23,7 +23,7 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.networks import renaming, undo
 from flowctl.services.queues import queues
 from flowctl.state.store import Store
-from tests.stores import apply, call, message, outgoing, processor
+from tests.support.stores import apply, call, message, outgoing, processor
 
 TAX = NetworkSpec(
     name="tax",

@@ -18,7 +18,7 @@ from flowctl.services.editing import drafts
 from flowctl.services.networks import recipes, renaming, undo
 from flowctl.services.queues import queues
 from flowctl.state.store import Store
-from tests.stores import apply, outgoing, processor
+from tests.support.stores import apply, outgoing, processor
 
 
 def user(name: str, network: str) -> ProcessorSpec:

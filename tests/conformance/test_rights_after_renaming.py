@@ -16,11 +16,11 @@ from flowctl.services.access import tokens
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import networks, renaming, undo
 from flowctl.state.store import Store
-from tests import stores
-from tests.accounts import OWNER, Team
-from tests.api import Api
-from tests.cluster import Cluster
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import OWNER, Team
+from tests.support.api import Api
+from tests.support.cluster import Cluster
 
 EARLY, LATE = "e" * 32, "f" * 32
 

@@ -29,11 +29,11 @@ from flowctl.services.networks import applying, recipe_reading, rollouts, withdr
 from flowctl.services.records import commit_events
 from flowctl.state.store import Store
 from schedulerd.rollouts import judge_all
-from tests import stores
-from tests.accounts import Team
-from tests.cluster import until
 from tests.conformance.test_state_rollouts import NEW, OLD, apply, connect, deployed, report
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
+from tests.support.cluster import until
 
 _IDS = count()
 

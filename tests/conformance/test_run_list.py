@@ -24,8 +24,8 @@ from flowctl.services.records import call_pages
 from flowctl.services.runs import run_calls, run_list, run_loader
 from flowctl.services.runs.traced_runs import RunReader
 from flowctl.state.records import tags
-from tests import stores
-from tests.scoped_app import BROKEN, PLANS, after, entry, flow, inner, review, tidy, work
+from tests.apps.scoped_app import BROKEN, PLANS, after, entry, flow, inner, review, tidy, work
+from tests.support import stores
 
 __all__ = ["flow"]
 ANY = CallFilter()

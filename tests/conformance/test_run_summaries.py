@@ -12,7 +12,18 @@ from flowctl.output.presenters import kinds
 from flowctl.portable.tasks.run_summaries import Parts
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.state.store import Store
-from tests.scoped_app import BROKEN, PLANS, after, entry, flow, inner, retry, review, waiting, work
+from tests.apps.scoped_app import (
+    BROKEN,
+    PLANS,
+    after,
+    entry,
+    flow,
+    inner,
+    retry,
+    review,
+    waiting,
+    work,
+)
 
 __all__ = ["flow"]
 trips = App("trips")

@@ -18,9 +18,9 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.networks import sockets
 from schedulerd.schedules.cron import Cron
-from tests import stores
-from tests.previous_release import PREVIOUS, PreviousStore, shared_release
-from tests.scheduler_fixtures import HandClock
+from tests.support import stores
+from tests.support.previous_release import PREVIOUS, PreviousStore, shared_release
+from tests.support.scheduler_fixtures import HandClock
 
 QUEUE = "shop.tasks.report"
 LEAD_ONCE = """

@@ -15,9 +15,9 @@ from flowctl.model.networks.secret import Secret
 from flowctl.services.access import secret_values
 from flowctl.services.control import open_control
 from flowctl.state.store import Store
-from tests import stores
-from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
 
 
 def secret(name: str, key: str = "old") -> Secret:

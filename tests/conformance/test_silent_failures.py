@@ -7,8 +7,8 @@ from msgspec.structs import replace
 from flowctl.model.calls.messages import REMOVED, Failure
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
-from tests.canvases import failure_commit, launch_commit, pipeline, step
-from tests.stores import finished_commit
+from tests.support.canvases import failure_commit, launch_commit, pipeline, step
+from tests.support.stores import finished_commit
 
 
 def test_only_failures_without_a_dead_letter_are_found(store: Store) -> None:

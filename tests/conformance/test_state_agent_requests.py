@@ -6,7 +6,7 @@ from flowctl.model.networks.flow import AgentSpec
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.planning.placement import plan
 from flowctl.state.store import Store
-from tests.stores import apply, beat, shop
+from tests.support.stores import apply, beat, shop
 
 
 def statuses(store: Store) -> list[str]:

@@ -5,7 +5,7 @@ import pytest
 from flowctl.errors import Conflict
 from flowctl.model.cluster.alerts import Alert
 from flowctl.state.store import Store
-from tests.stores import NOON
+from tests.support.stores import NOON
 
 
 def alert(rule: str, network: str = "shop") -> Alert:

@@ -25,9 +25,9 @@ from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.runs import found_runs
 from flowctl.state.store import Store
 from schedulerd.queues import approvals as decided_calls
-from tests import stores
-from tests.accounts import Team
-from tests.approvals import SOCKET, of_event, request
+from tests.support import stores
+from tests.support.accounts import Team
+from tests.support.approvals import SOCKET, of_event, request
 
 
 def decision(call: str, verdict: Verdict = Verdict.APPROVED) -> Decision:

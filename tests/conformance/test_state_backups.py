@@ -17,8 +17,8 @@ from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus, WorkerStatus
 from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.store import Store, open_store
-from tests import stores
-from tests.stores import NOON, finished_commit, outgoing
+from tests.support import stores
+from tests.support.stores import NOON, finished_commit, outgoing
 
 
 @pytest.fixture(params=["sqlite", "postgres"])

@@ -8,7 +8,7 @@ import pytest
 
 from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
 from flowctl.state.store import Store
-from tests.stores import NOON, finished_commit, ids
+from tests.support.stores import NOON, finished_commit, ids
 
 COUNT = 17
 

@@ -9,7 +9,7 @@ import pytest
 from flowctl.errors import Conflict
 from flowctl.model.calls.call_events import BATCH, Mark, unpack
 from flowctl.state.store import Store
-from tests.stores import finished_commit
+from tests.support.stores import finished_commit
 
 PLACE = ("shop", "parse")
 

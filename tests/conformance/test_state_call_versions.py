@@ -24,12 +24,12 @@ from flowctl.services.networks import networks, recipe_reading, recipes, renamin
 from flowctl.services.records.call_selectors import selecting
 from flowctl.services.runs import replay_plans, replay_sending
 from flowctl.state.store import Store, open_store
-from tests.accounts import Team
 from tests.conformance.test_state_embedded_networks import billing, user
 from tests.conformance.test_state_released import RELEASED
 from tests.conformance.test_state_versions import log_in
 from tests.servers.postgres import PostgresServer
-from tests.stores import NOON, call, shop
+from tests.support.accounts import Team
+from tests.support.stores import NOON, call, shop
 
 
 @pytest.fixture

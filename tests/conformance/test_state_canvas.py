@@ -20,7 +20,7 @@ from flowctl.model.calls.values import MAX_SENT, Value
 from flowctl.model.ids import CallId, with_dropped_steps
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
-from tests.canvases import (
+from tests.support.canvases import (
     BAD,
     cancel_commit,
     evaluate,
@@ -35,7 +35,7 @@ from tests.canvases import (
     success_commit,
     value_of,
 )
-from tests.stores import outgoing
+from tests.support.stores import outgoing
 
 NESTED = pipeline(
     step("a.mark"),

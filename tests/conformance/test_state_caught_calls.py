@@ -10,7 +10,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import Failure
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
-from tests.stores import finished_commit
+from tests.support.stores import finished_commit
 
 
 def test_only_the_marks_of_a_pointer_make_a_failure_caught(store: Store) -> None:

@@ -13,7 +13,7 @@ from flowctl.model.ids import CallId
 from flowctl.model.states import AgentStatus, WorkerStatus
 from flowctl.planning.unrun_calls import Destination, UnrunCall
 from flowctl.state.store import Store
-from tests.stores import apply, beat, message, shop
+from tests.support.stores import apply, beat, message, shop
 
 WORKER = "host.shop.parse.worker.1"
 

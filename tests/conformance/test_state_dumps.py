@@ -16,7 +16,7 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.cluster.retention import Age
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
-from tests import stores
+from tests.support import stores
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from flowctl.errors import Refused
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.recipe.load.nodes import no_source
 from flowctl.state.store import Store
-from tests.stores import apply, processor, shop
+from tests.support.stores import apply, processor, shop
 
 PAY = ProcessorSpec(name="pay", source=no_source("pay"), network="billing", concurrency=0)
 PLUGS = (

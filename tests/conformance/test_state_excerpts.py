@@ -14,7 +14,7 @@ from flowctl.model.states import CallStatus
 from flowctl.state.db import catalogue
 from flowctl.state.db.table_life import Excerpt
 from flowctl.state.store import Store, open_store
-from tests.stores import apply, beat, finished_commit, ids, shop
+from tests.support.stores import apply, beat, finished_commit, ids, shop
 
 
 def test_an_excerpt_has_the_newest_calls_and_older_failures(

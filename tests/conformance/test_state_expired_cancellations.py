@@ -10,7 +10,7 @@ from flowctl.model.states import CallStatus
 from flowctl.state.db.bulk_sql import insert_new
 from flowctl.state.db.drivers import Mode
 from flowctl.state.store import Store
-from tests.stores import finished_commit
+from tests.support.stores import finished_commit
 
 LATER = datetime.max.replace(tzinfo=UTC)
 

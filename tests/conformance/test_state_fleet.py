@@ -15,8 +15,8 @@ from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.networks.flow import AgentSpec, PlugSpec
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
 from flowctl.state.store import Store, open_store
-from tests.inbox import TIMEOUT
-from tests.stores import apply, beat, processor, shop
+from tests.support.inbox import TIMEOUT
+from tests.support.stores import apply, beat, processor, shop
 
 
 def create(name: str, agent: str = "host", concurrency: int = 1, **fields: Any) -> Create:

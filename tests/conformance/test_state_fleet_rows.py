@@ -5,7 +5,7 @@ from __future__ import annotations
 from flowctl.model.states import DeploymentStatus
 from flowctl.planning.placement import plan
 from flowctl.state.store import Store
-from tests import stores
+from tests.support import stores
 
 
 def test_only_changed_rows_are_converted_again(store: Store) -> None:

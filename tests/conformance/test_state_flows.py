@@ -24,8 +24,8 @@ from flowctl.model.states import DeploymentStatus, Desired, ProcessorStatus
 from flowctl.planning.health import Health
 from flowctl.recipe.changes.diff import diff
 from flowctl.state.store import Store
-from tests.inbox import TIMEOUT
-from tests.stores import apply, beat, finished_commit, processor, shop
+from tests.support.inbox import TIMEOUT
+from tests.support.stores import apply, beat, finished_commit, processor, shop
 
 
 def full() -> NetworkSpec:

@@ -18,8 +18,8 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
 from flowctl.state.db.drivers import Mode
 from flowctl.state.store import Store, open_store
-from tests.inbox import TIMEOUT
-from tests.stores import NOON, apply, call, empty, finished_commit, message, outgoing, shop
+from tests.support.inbox import TIMEOUT
+from tests.support.stores import NOON, apply, call, empty, finished_commit, message, outgoing, shop
 
 SOCKET = "shop.store.save"
 

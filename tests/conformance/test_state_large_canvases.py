@@ -15,7 +15,7 @@ from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.state.db.database import Mode
 from flowctl.state.store import Store, open_store
-from tests.canvases import (
+from tests.support.canvases import (
     cancel_commit,
     failure_commit,
     launch_commit,
@@ -24,7 +24,7 @@ from tests.canvases import (
     step,
     success_commit,
 )
-from tests.cluster import until
+from tests.support.cluster import until
 
 CHAIN = pipeline(step(), step())
 on_sqlite = pytest.mark.parametrize("state_url", ["sqlite"], indirect=True)

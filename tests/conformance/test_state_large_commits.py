@@ -16,8 +16,8 @@ from flowctl.model.states import CallStatus
 from flowctl.state.db import postgres_commit
 from flowctl.state.db.postgres_commit import MANY_BYTES, MANY_CALLS
 from flowctl.state.store import Store
-from tests import stores
-from tests.stores import NOON, call, finished_commit, message, outgoing
+from tests.support import stores
+from tests.support.stores import NOON, call, finished_commit, message, outgoing
 
 TEXTS = ("", "NULL", "null", "%s", "it's", '{"a",\\b}', "line\nbreak\t", "é\N{SNOWMAN}", "$$;")
 

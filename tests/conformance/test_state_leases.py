@@ -6,8 +6,8 @@ import threading
 
 from flowctl.model.ids import CallId
 from flowctl.state.store import Store, open_store
-from tests.inbox import TIMEOUT
-from tests.stores import NOON, finished_commit, outgoing
+from tests.support.inbox import TIMEOUT
+from tests.support.stores import NOON, finished_commit, outgoing
 
 A, B, C = CallId("a"), CallId("b"), CallId("c")
 LONG = 3600.0

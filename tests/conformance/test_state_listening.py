@@ -11,7 +11,7 @@ import pytest
 from flowctl.errors import Conflict
 from flowctl.recipe.changes.diff import diff
 from flowctl.state.store import Store, open_store
-from tests.stores import apply, shop
+from tests.support.stores import apply, shop
 
 TIMEOUT = 60.0
 

@@ -16,7 +16,7 @@ from flowctl.portable.tasks.run_summaries import Parts
 from flowctl.state.calls.canvas_rows import CanvasRows
 from flowctl.state.calls.part_counts import PartCounts
 from flowctl.state.db.database import Database, Mode
-from tests.canvases import (
+from tests.support.canvases import (
     evaluate,
     launch_commit,
     parallel,
@@ -26,7 +26,7 @@ from tests.canvases import (
     success_commit,
     value_of,
 )
-from tests.stores import NOON, call
+from tests.support.stores import NOON, call
 
 CHAIN = pipeline(step(), step("b.mark"))
 MAP = pipeline(parallel(step(), step("b.mark"), step()), step("c.list"))

@@ -14,8 +14,8 @@ import pytest
 from flowctl.errors import Conflict, Denied, InvalidInput, SchemaMismatch
 from flowctl.state.requests.message_spool import COLUMNS
 from flowctl.state.store import Store, open_store
-from tests import stores
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
 
 _OBJECTS = """
 SELECT relname::text FROM pg_class WHERE relnamespace = 'public'::regnamespace

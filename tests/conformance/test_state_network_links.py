@@ -13,7 +13,7 @@ from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec, SocketS
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.recipe.changes.diff import diff
 from flowctl.state.store import Store
-from tests.stores import apply, beat, processor, shop
+from tests.support.stores import apply, beat, processor, shop
 
 LINK = PlugSpec(source="parse.rows", target="billing/price.total")
 

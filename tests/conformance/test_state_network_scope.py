@@ -10,8 +10,8 @@ from flowctl.errors import NotFound
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import Desired
 from flowctl.state.store import Store
-from tests.approvals import SOCKET, request
-from tests.stores import NOON, apply, finished_commit, ids, names, shop
+from tests.support.approvals import SOCKET, request
+from tests.support.stores import NOON, apply, finished_commit, ids, names, shop
 
 
 @pytest.fixture

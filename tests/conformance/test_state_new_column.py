@@ -18,8 +18,8 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.state.db.postgres_commit import MANY_CALLS
 from flowctl.state.schema import required_version
 from flowctl.state.store import open_store
-from tests.stores import finished_commit
-from tests.transactions import recorded_transactions
+from tests.support.stores import finished_commit
+from tests.support.transactions import recorded_transactions
 
 PACKAGE = Path(flowctl.__file__).parent
 FIELD = '    together: Annotated[str, Trait.FROM_MESSAGE] = ""\n'
@@ -30,7 +30,7 @@ from agentd.worker.call.routing import running_record
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.commits import Finished
 from flowctl.state.store import open_store
-from tests.flows import NOW, message, route
+from tests.support.flows import NOW, message, route
 
 def record(id_):
     return running_record(route(), message(id_, together=id_), received_at=NOW, started_at=NOW)

@@ -4,7 +4,7 @@ from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.values import MAX_RECORDED_INPUT, Value
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
-from tests.stores import call, finished_commit, ids
+from tests.support.stores import call, finished_commit, ids
 
 
 def test_finished_calls_are_returned_with_their_results(store: Store) -> None:

@@ -23,10 +23,10 @@ from flowctl.model.ids import CallId
 from flowctl.state.db.drivers import Mode
 from flowctl.state.schema import Schema
 from flowctl.state.store import Store, open_store
-from tests import stores
-from tests.accounts import Team
-from tests.previous_release import PREVIOUS, PreviousStore, shared_release
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
+from tests.support.previous_release import PREVIOUS, PreviousStore, shared_release
 
 A, B, C = CallId("a"), CallId("b"), CallId("c")
 HOUR = 3600

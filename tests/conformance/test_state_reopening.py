@@ -7,7 +7,7 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
-from tests.stores import call, finished_commit, message
+from tests.support.stores import call, finished_commit, message
 
 BAD = Failure(type="ValueError", message="bad row")
 

@@ -8,7 +8,7 @@ from msgspec import structs
 
 from flowctl.model.cluster.requests import FOR_AGENTS, Request, RequestKind
 from flowctl.state.store import Store
-from tests.stores import NOON, add_request
+from tests.support.stores import NOON, add_request
 
 LATER = NOON + timedelta(seconds=30)
 LOGS = Request(

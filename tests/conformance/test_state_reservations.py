@@ -9,7 +9,7 @@ from flowctl.model.cluster.placement import Create, Resize, Retire
 from flowctl.model.networks.reservations import Offer, Reservation
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.state.store import Store
-from tests.stores import apply, beat, processor, shop
+from tests.support.stores import apply, beat, processor, shop
 
 GIB = 2**30
 NEEDS = Reservation(memory=GIB, gpu=1)

@@ -15,9 +15,9 @@ from flowctl.model.states import CallStatus
 from flowctl.state.calls import call_deletion
 from flowctl.state.db.drivers import Mode
 from flowctl.state.store import Store
-from tests import stores
-from tests.database_work import work_of
-from tests.stores import NOON, finished_commit
+from tests.support import stores
+from tests.support.database_work import work_of
+from tests.support.stores import NOON, finished_commit
 
 LATER = NOON + timedelta(days=1)
 FAILED = {"status": CallStatus.FAILED, "failure": Failure(type="ValueError", message="broken")}

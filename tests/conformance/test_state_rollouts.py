@@ -35,9 +35,9 @@ from flowctl.services.networks import (
     versions,
 )
 from flowctl.state.store import Store
-from tests import stores
-from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
 
 OLD, NEW = "def f(x): return x", "def f(x): return -x"
 WITH_G = f"{NEW}\ng = f"

@@ -9,7 +9,7 @@ from flowctl.model.ids import RunId
 from flowctl.model.states import CallStatus
 from flowctl.output.render.calls.call_tables import summarize_run
 from flowctl.state.store import Store
-from tests.stores import NOON, call, finished_commit
+from tests.support.stores import NOON, call, finished_commit
 
 
 def test_totals_equal_the_sum_of_the_calls(store: Store) -> None:

@@ -25,10 +25,10 @@ from flowctl.state.db.drivers import Mode
 from flowctl.state.db.postgres_commit import MANY_CALLS
 from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.store import Store, open_store
-from tests import approvals, stores
-from tests.database_work import work_of
-from tests.stores import NOON, finished_commit
-from tests.transactions import recorded_transactions
+from tests.support import approvals, stores
+from tests.support.database_work import work_of
+from tests.support.stores import NOON, finished_commit
+from tests.support.transactions import recorded_transactions
 
 SAVE = "shop.store.save"
 BROKEN = Failure(type="ValueError", message="broken")

@@ -16,8 +16,8 @@ from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
-from tests.inbox import TIMEOUT
-from tests.stores import NOON, apply, call, outgoing, processor
+from tests.support.inbox import TIMEOUT
+from tests.support.stores import NOON, apply, call, outgoing, processor
 
 LATER = NOON + timedelta(days=300)
 

@@ -16,9 +16,9 @@ from flowctl.state.backends import statement_timeout
 from flowctl.state.db import postgres_commit
 from flowctl.state.schema import Schema
 from flowctl.state.store import Store, open_store
-from tests.cluster import until
-from tests.inbox import TIMEOUT
-from tests.stores import apply, beat, finished_commit, shop
+from tests.support.cluster import until
+from tests.support.inbox import TIMEOUT
+from tests.support.stores import apply, beat, finished_commit, shop
 
 
 def test_empty_database_reports_the_missing_schema(fresh_url: str) -> None:

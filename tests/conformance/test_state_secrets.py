@@ -10,7 +10,7 @@ from flowctl.errors import NotFound
 from flowctl.model.cluster.placement import Create
 from flowctl.model.networks.secret import Secret, SecretKey, SecretReference
 from flowctl.state.store import Store
-from tests import stores
+from tests.support import stores
 
 
 def secret(name: str = "key", **fields: object) -> Secret:

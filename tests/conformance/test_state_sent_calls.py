@@ -19,9 +19,9 @@ from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
-from tests import stores
-from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
 
 QUEUES = {"parse.rows": "shop.parse.rows"}
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from flowctl.model.calls.call_events import ORPHANED, STARTED
 from flowctl.model.calls.calls import Event
 from flowctl.state.store import Store
-from tests.stores import NOON
+from tests.support.stores import NOON
 
 
 def note(store: Store, action: str, call: str = "c1", kind: str = "call") -> None:

@@ -14,7 +14,7 @@ from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.event_documents import documents
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
-from tests.stores import NOON, call, finished_commit
+from tests.support.stores import NOON, call, finished_commit
 
 
 def steps(store: Store, after: Mark) -> list[tuple[str, int, str]]:

@@ -7,7 +7,7 @@ from flowctl.model.calls.commits import Passed, Yielded
 from flowctl.model.calls.values import BYTES, Value
 from flowctl.model.ids import CallId
 from flowctl.state.store import Store
-from tests.stores import finished_commit, outgoing
+from tests.support.stores import finished_commit, outgoing
 
 ID = CallId("a")
 

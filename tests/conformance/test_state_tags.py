@@ -16,7 +16,7 @@ from flowctl.model.ids import keyed_call_id
 from flowctl.state.db.drivers import Mode
 from flowctl.state.records import tags as stored_tags
 from flowctl.state.store import Store, open_store
-from tests import stores
+from tests.support import stores
 
 SAVE = "store.save"
 

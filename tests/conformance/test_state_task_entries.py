@@ -10,7 +10,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.portable.celery.entries import BEAT, DELETED, SIZED, Entry, chord_id, sends_id
 from flowctl.state.store import Store
-from tests.stores import apply, call, finished_commit, outgoing, shop
+from tests.support.stores import apply, call, finished_commit, outgoing, shop
 
 CHORD = chord_id("group")
 

@@ -17,9 +17,9 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId, alone
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
-from tests.cancellation_keys import stored_keys
-from tests.inbox import TIMEOUT
-from tests.stores import NOON, call, finished_commit, ids, message, outgoing
+from tests.support.cancellation_keys import stored_keys
+from tests.support.inbox import TIMEOUT
+from tests.support.stores import NOON, call, finished_commit, ids, message, outgoing
 
 LATER = NOON + timedelta(days=300)
 

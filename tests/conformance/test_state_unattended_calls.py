@@ -11,7 +11,7 @@ from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus, WorkerStatus
 from flowctl.state.store import Store, open_store
-from tests.stores import apply, beat, call, shop
+from tests.support.stores import apply, beat, call, shop
 
 
 def begin(store: Store, *workers: str, age: float = 60.0) -> None:

@@ -22,11 +22,11 @@ from flowctl.services.cluster import locks, processors
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import networks, recipe_reading, recipes, renaming, undo, versions
 from flowctl.state.store import Store
-from tests.accounts import Team
 from tests.conformance.test_state_released import released, released_url
-from tests.screen import StillClock
 from tests.servers.postgres import PostgresServer
-from tests.stores import shop
+from tests.support.accounts import Team
+from tests.support.screen import StillClock
+from tests.support.stores import shop
 
 __all__ = ["released", "released_url"]  # fixtures
 

@@ -31,14 +31,14 @@ from flowctl.services.queues import queues, trash
 from flowctl.services.values import collection, configuration, payloads, transfers
 from flowctl.services.values import stores as value_stores
 from flowctl.state.store import Store
-from tests import stores
-from tests.accounts import Team
-from tests.canvases import funnel, launch_commit, step, success_commit
-from tests.flows import item, route
-from tests.inbox import until
-from tests.needs import need
 from tests.servers import minio
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
+from tests.support.canvases import funnel, launch_commit, step, success_commit
+from tests.support.flows import item, route
+from tests.support.inbox import until
+from tests.support.needs import need
 
 CONTENT = os.urandom(CHUNK + LARGE)
 SAVE = "shop.store.save"

@@ -49,7 +49,7 @@ from flowctl.state.db.table_life import (
 from flowctl.state.db.tables import column_names, table_name
 from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.store import Store, open_store
-from tests import stores
+from tests.support import stores
 
 Row = dict[str, Any]
 Content = dict[str, list[Row]]

@@ -34,9 +34,9 @@ from flowctl.state.db.bulk_sql import insert_new
 from flowctl.state.db.drivers import Mode
 from flowctl.state.store import Store, open_store
 from schedulerd.queues import outbox
-from tests import stores
-from tests.earlier_delays import delay_in_broker
-from tests.inbox import TIMEOUT, outgoing, until
+from tests.support import stores
+from tests.support.earlier_delays import delay_in_broker
+from tests.support.inbox import TIMEOUT, outgoing, until
 
 YEAR = 365 * 86400.0
 FAR = datetime(2200, 1, 1, tzinfo=UTC)

@@ -25,7 +25,7 @@ from flowctl.services import change_log
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import networks, undo
 from flowctl.services.queues import queues, trash
-from tests.stores import apply, message, migrate, processor
+from tests.support.stores import apply, message, migrate, processor
 
 MANY = 10_000
 

@@ -13,7 +13,7 @@ from flowctl import App, CallFailed, LocalFlow
 from flowctl.errors import InvalidInput, NotFound, Refused
 from flowctl.model.ids import new_id
 from flowctl.state.store import Store
-from tests.scoped_app import PLANS, entry, flow, review
+from tests.apps.scoped_app import PLANS, entry, flow, review
 
 __all__ = ["flow"]
 

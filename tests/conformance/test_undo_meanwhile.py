@@ -14,7 +14,7 @@ from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import recipes, undo
 from flowctl.state.store import Store
-from tests import stores
+from tests.support import stores
 
 
 @pytest.fixture

@@ -48,11 +48,11 @@ from flowctl.services.queues import backlog, queues, trash
 from flowctl.services.queues.unrun_calls import destination_of, end_orphaned
 from flowctl.state.store import Store
 from schedulerd.queues import unrun_calls
-from tests import stores
-from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
-from tests.stores import apply, processor
+from tests.support import stores
+from tests.support.accounts import Team
+from tests.support.stores import apply, processor
 
 SCATTER = PlugSpec(source="a.split", target="b.work")
 GATHER = PlugSpec(source="b.work", target="a.collect", gather="a.split")

@@ -16,8 +16,8 @@ from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, canaries, recipes, release_order, undo, versions
 from flowctl.state.store import Store
-from tests.advice import run_command
 from tests.conformance.test_state_rollouts import connect, plan
+from tests.support.advice import run_command
 
 
 @pytest.fixture

@@ -15,9 +15,9 @@ from flowctl.model.ids import CallId, alone, in_network
 from flowctl.model.states import CallStatus
 from flowctl.state.calls import waits
 from flowctl.state.store import Store
-from tests import stores
-from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
 
 SOCKET = "shop.store.save"
 

@@ -17,9 +17,9 @@ from flowctl.services.calls import webhooks
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import networks, renaming, sockets, undo, webhook_addresses
 from flowctl.state.db.drivers import Mode
-from tests import stores
-from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
 
 
 def shop(priority: str = "") -> NetworkSpec:

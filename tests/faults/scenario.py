@@ -16,9 +16,9 @@ from flowctl.model.states import CallStatus
 from flowctl.services.control import Control, open_control
 from tests.chaos import checker, messages
 from tests.chaos.runner import running_processors
-from tests.cluster import TIMEOUT, Daemon, until
 from tests.faults.hosts import Host
-from tests.stores import migrate
+from tests.support.cluster import TIMEOUT, Daemon, until
+from tests.support.stores import migrate
 
 RATE = 10.0
 """Messages per second; each passes three processors."""

@@ -8,11 +8,11 @@ from functools import partial
 from pathlib import Path
 
 from flowctl.model.calls.call_queries import CallFilter
-from tests.cluster import until
 from tests.faults import servers
 from tests.faults.hosts import fake_clock, set_clock
 from tests.faults.scenario import Site, open_site
 from tests.servers.rabbitmq import RabbitServer
+from tests.support.cluster import until
 
 Place = tuple[Path, str, str]
 JUMPS = ((30, "ahead of"), (-30, "behind"))

@@ -9,13 +9,13 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.cluster import until
 from tests.faults import servers
 from tests.faults.hosts import drop_packets
 from tests.faults.scenario import open_site
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 from tests.servers.rabbitmq_nodes import three_nodes
+from tests.support.cluster import until
 
 
 @pytest.fixture

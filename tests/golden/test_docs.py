@@ -9,7 +9,7 @@ import pytest
 
 from flowctl.cli.command_list import COMMANDS
 from flowctl.recipe.load.parse import parse
-from tests.pages import FENCE, PAGES, ROOT, name
+from tests.support.pages import FENCE, PAGES, ROOT, name
 
 CODE = re.compile(r"`([^`\n]+)`|^ {4}(\S.*)$|^\$ (.*)$", re.MULTILINE)
 VERB = re.compile(

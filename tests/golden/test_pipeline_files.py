@@ -6,9 +6,9 @@ import subprocess
 
 import pytest
 
-from tests.environments import environment
-from tests.pages import DOCS, FENCE, ROOT
-from tests.pipelines import GITHUB, GITLAB
+from tests.support.environments import environment
+from tests.support.pages import DOCS, FENCE, ROOT
+from tests.support.pipelines import GITHUB, GITLAB
 
 SHOP = ROOT / "recipes/webshop"
 SCHEMAS = {GITHUB: "vendor.github-workflows", GITLAB: "vendor.gitlab-ci"}

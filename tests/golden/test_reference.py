@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests import reference
-from tests.pages import DOCS, GENERATED, ROOT, name
+from tests.support.pages import DOCS, GENERATED, ROOT, name
 
 VARIABLE = re.compile(r"\bFLOWCTL_[A-Z][A-Z_]*[A-Z]\b")
 ELSEWHERE = {

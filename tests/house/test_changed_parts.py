@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.projects import write
 from tests.suite.changed_parts import changed_files, unchanged_parts
+from tests.support.projects import write
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from tests.used_imports import ROOT, find_imports, modules_in
+from tests.house.used_imports import ROOT, find_imports, modules_in
 
 FOLDERS = ("client", "celery", "portable/tasks", "portable/django", "state", "broker")
 """What the client offers; the store and the broker because their methods are not followed."""

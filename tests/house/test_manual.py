@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 import flowctl
-from tests import python_reference
-from tests.pages import DOCS, FENCE, PAGES, anchor, name
+from tests.support import python_reference
+from tests.support.pages import DOCS, FENCE, PAGES, anchor, name
 
 MANUAL = [page for page in PAGES if DOCS in page.parents]
 LINK = re.compile(r"\]\(([^)#\s]*)(?:#([^)\s]+))?\)")

@@ -9,7 +9,7 @@ from flowctl.cli.frame import progress
 from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
 from flowctl.model.states import ProcessorStatus
 from flowctl.services.local.run_recipe import Progress
-from tests.page_reader import pattern, without_progress
+from tests.support.page_reader import pattern, without_progress
 
 
 def progress_line(*, calls=0, failed=0, busy=0, sentence="", seconds=10.1):

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.needs import WITH_DJANGO_TASKS
+from tests.support.needs import WITH_DJANGO_TASKS
 
 ROOT = Path(__file__).parents[2]
 LIBRARIES = ("typer", "textual", "textual_serve", "rich")

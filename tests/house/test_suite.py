@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 from hypothesis import settings
 
-from tests.projects import write
 from tests.suite.parts import main_uses
+from tests.support.projects import write
 
 ROOT = Path(__file__).parents[2]
 SUITE = {
@@ -34,7 +34,7 @@ def test_long(): ...
 """,
     "tests/unit/test_ssh.py": """
 import pytest
-from tests.needs import need
+from tests.support.needs import need
 
 @pytest.mark.slow("ssh")
 def test_host(): need(False, "sshd", "make programs")
@@ -66,7 +66,7 @@ SLOW = ["test_container", "test_cluster", "test_pair[servers]", "test_store[post
 def suite(tmp_path: Path) -> Path:
     shutil.copytree(ROOT / "tests/suite", tmp_path / "tests/suite")
     shutil.copy(ROOT / "pyproject.toml", tmp_path)
-    shutil.copy(ROOT / "tests/needs.py", tmp_path / "tests")
+    write(tmp_path, {"tests/support/needs.py": (ROOT / "tests/support/needs.py").read_text()})
     write(tmp_path, SUITE)
     return tmp_path
 

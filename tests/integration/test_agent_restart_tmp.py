@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import TIMEOUT, Cluster, until
-from tests.cluster_fixtures import start_cluster
-from tests.needs import need
+from tests.support.cluster import TIMEOUT, Cluster, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.needs import need
 
 pytestmark = pytest.mark.slow("systemd")
 

@@ -19,7 +19,7 @@ import pytest
 from flowctl.model.cluster.placement import Resize
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired
 from flowctl.services.cluster.fleet import describe_effect
-from tests.hosts import DEPLOYMENT, SPEC, TIMEOUT, Host
+from tests.integration.hosts import DEPLOYMENT, SPEC, TIMEOUT, Host
 from tests.servers.ports import free_port
 
 

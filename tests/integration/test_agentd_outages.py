@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.hosts import Host
+from tests.integration.hosts import Host
 from tests.servers.postgres import PostgresServer
 
 

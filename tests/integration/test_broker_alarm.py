@@ -22,10 +22,10 @@ from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.leader.snapshot import SnapshotReader
 from flowctl.services.networks import sockets
 from flowctl.services.queues import queues
-from tests import stores
-from tests.command import Command
-from tests.inbox import TIMEOUT, until
 from tests.servers.rabbitmq import RabbitServer
+from tests.support import stores
+from tests.support.command import Command
+from tests.support.inbox import TIMEOUT, until
 
 FOR_EVER = 10 * TIMEOUT
 

@@ -17,7 +17,7 @@ from flowctl.services.calls import calls
 from flowctl.services.control import open_control
 from flowctl.services.queues import broker_policies, queues
 from tests.servers.rabbitmq import RabbitServer
-from tests.stores import apply, processor
+from tests.support.stores import apply, processor
 
 
 def test_a_length_refuses_messages_and_older_queues_are_reported(

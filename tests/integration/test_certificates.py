@@ -14,10 +14,10 @@ import pytest
 
 from flowctl.base.config.settings import Settings, load
 from flowctl.features.monitoring.services import certificates
-from tests.cluster import until
-from tests.needs import SERVERS, need_program
 from tests.servers.ports import free_port
 from tests.servers.postgres import PostgresServer
+from tests.support.cluster import until
+from tests.support.needs import SERVERS, need_program
 
 
 def make(folder: Path, name: str, days: int) -> tuple[Path, Path]:

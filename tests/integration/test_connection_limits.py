@@ -19,12 +19,12 @@ from flowctl.model.ids import new_id
 from flowctl.services.cluster import connections
 from flowctl.services.control import open_control
 from flowctl.state.store import Store, open_store
-from tests import stores
-from tests.cluster import TIMEOUT, until
-from tests.cluster_fixtures import start_cluster
-from tests.needs import need
 from tests.servers import pgbouncer
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.cluster import TIMEOUT, until
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.needs import need
 
 Connect = Callable[..., Store]
 

@@ -23,9 +23,9 @@ from flowctl.base.clock import SystemClock
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.container import Container, Pull
 from flowctl.model.networks.source import Source, SourceKind
-from tests import wheels
 from tests.servers.debian_packages import archive
 from tests.servers.podman import Podman
+from tests.support import wheels
 
 LOGIN = "ana:pass word"
 NAME = "shop/price:3"

@@ -17,9 +17,9 @@ from flowctl.base.clock import SystemClock
 from flowctl.base.config.settings import load
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import Source, SourceKind
-from tests.agent_transcript import make_assignment
-from tests.needs import need_root
 from tests.servers.podman import Podman
+from tests.support.agent_transcript import make_assignment
+from tests.support.needs import need_root
 
 pytestmark = pytest.mark.slow("containers")
 

@@ -18,9 +18,9 @@ from flowctl.errors import StateUnavailable
 from flowctl.features.monitoring.services import status
 from flowctl.services.control import Control, open_control
 from flowctl.state.store import Store, open_store
-from tests.inbox import TIMEOUT
 from tests.servers.postgres import PostgresServer
-from tests.stores import apply, shop
+from tests.support.inbox import TIMEOUT
+from tests.support.stores import apply, shop
 
 FOR_EVER = 3 * TIMEOUT
 

@@ -14,7 +14,7 @@ import pytest
 from flowctl.errors import Refused
 from flowctl.state import disk_space
 from flowctl.state.store import Store, open_store
-from tests import stores
+from tests.support import stores
 
 MEGABYTE = 1024**2
 

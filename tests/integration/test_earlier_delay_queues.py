@@ -17,9 +17,9 @@ from flowctl.services.calls import queued
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import sockets
 from flowctl.services.queues import backlog, queues
-from tests import stores
-from tests.earlier_delays import delay_in_broker
-from tests.inbox import outgoing
+from tests.support import stores
+from tests.support.earlier_delays import delay_in_broker
+from tests.support.inbox import outgoing
 
 pytestmark = pytest.mark.slow("servers")
 

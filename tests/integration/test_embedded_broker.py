@@ -20,11 +20,19 @@ from flowctl.broker.base import QueueSpec
 from flowctl.broker.embedded import delivery_thread, sessions
 from flowctl.broker.embedded.broker import EmbeddedBroker
 from flowctl.errors import BrokerUnavailable, PublishFailed
-from tests.earlier_delays import delay_in_broker
-from tests.freezing import freeze
-from tests.inbox import TIMEOUT, consume_into_inbox, depth, outgoing, publish, until, until_ready
-from tests.needs import need, need_root
-from tests.programs import Program
+from tests.support.earlier_delays import delay_in_broker
+from tests.support.freezing import freeze
+from tests.support.inbox import (
+    TIMEOUT,
+    consume_into_inbox,
+    depth,
+    outgoing,
+    publish,
+    until,
+    until_ready,
+)
+from tests.support.needs import need, need_root
+from tests.support.programs import Program
 
 Connect = Callable[..., EmbeddedBroker]
 

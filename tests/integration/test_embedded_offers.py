@@ -14,9 +14,17 @@ from flowctl.broker.base import Depth, QueueSpec
 from flowctl.broker.embedded import offer_receiver, offer_sender, sessions
 from flowctl.broker.embedded.broker import EmbeddedBroker
 from flowctl.model.calls.messages import Outgoing
-from tests.freezing import freeze
-from tests.inbox import TIMEOUT, consume_into_inbox, depth, message, publish, until, until_ready
-from tests.programs import Program
+from tests.support.freezing import freeze
+from tests.support.inbox import (
+    TIMEOUT,
+    consume_into_inbox,
+    depth,
+    message,
+    publish,
+    until,
+    until_ready,
+)
+from tests.support.programs import Program
 
 
 @pytest.fixture(autouse=True)

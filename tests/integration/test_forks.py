@@ -22,8 +22,8 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import new_id
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
-from tests.inbox import TIMEOUT
-from tests.stores import finished_commit
+from tests.support.inbox import TIMEOUT
+from tests.support.stores import finished_commit
 
 ROOT = Path(__file__).parents[2]
 
@@ -33,7 +33,7 @@ import ctypes, faulthandler, os, signal, sys, threading, time
 from pathlib import Path
 from flowctl.services.control import open_control
 from flowctl.base.config.settings import load
-from tests.stores import finished_commit, outgoing
+from tests.support.stores import finished_commit, outgoing
 
 faulthandler.register(signal.SIGUSR1)
 way, queue = sys.argv[1:]

@@ -26,8 +26,8 @@ from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.servers import BrokerNode
 from flowctl.services.access import accounts
 from flowctl.services.control import Control, open_control
-from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
+from tests.support.accounts import OWNER, Team
 
 FACTS = HostFacts(python=(3, 11, 2), path="/opt/flowctl", hostname="h1.example.org", pip=True)
 

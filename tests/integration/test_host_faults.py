@@ -31,12 +31,12 @@ from flowctl.services.control import Control, open_control
 from schedulerd.election.leader_sign import LeaderSign
 from schedulerd.fleet.fleet_health import AgentMonitor
 from schedulerd.policy import Policy
-from tests import flows
-from tests.cluster import until
-from tests.inbox import consume_into_inbox, publish
 from tests.servers.postgres import PostgresServer
 from tests.servers.proxy import Proxy
-from tests.stores import beat
+from tests.support import flows
+from tests.support.cluster import until
+from tests.support.inbox import consume_into_inbox, publish
+from tests.support.stores import beat
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ import pytest
 from flowctl.features.hosts.services import installed_schema
 from flowctl.features.hosts.services.ssh import Shell
 from flowctl.state import schema
-from tests.previous_release import ROOT
+from tests.support.previous_release import ROOT
 
 PACKAGES = "lib/python3.11/site-packages"
 MIGRATIONS = "flowctl/state/migrations"

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import Cluster, until
+from tests.support.cluster import Cluster, until
 
 
 @pytest.mark.parametrize("daemon", ["agentd", "schedulerd"])

@@ -9,11 +9,11 @@ import pytest
 from flowctl.broker.base import QueueSpec
 from flowctl.errors import Refused
 from flowctl.services.requested_queues import RequestedQueues
-from tests.accounts import AccountCluster
-from tests.cluster import Cluster
-from tests.cluster_fixtures import start_cluster
-from tests.inbox import publish
 from tests.servers.rabbitmq import RabbitServer
+from tests.support.accounts import AccountCluster
+from tests.support.cluster import Cluster
+from tests.support.cluster_fixtures import start_cluster
+from tests.support.inbox import publish
 
 SOURCE, TARGET = "killed.a.b", "killed.c.d"
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.command import Command
-from tests.library_entries import load
+from tests.integration.library_entries import load
+from tests.support.command import Command
 
 
 def test_numbers_are_kept() -> None:

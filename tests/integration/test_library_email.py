@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from tests.library_entries import load, new_context
-from tests.web_server import run_server
+from tests.integration.library_entries import load, new_context
+from tests.support.web_server import run_server
 
 
 class MailServer(TCPServer):

@@ -17,9 +17,9 @@ import pytest
 
 from agentd.execution.launch import PROGRAM
 from flowctl.services.editing import library
-from tests.command import Command
-from tests.library_entries import load, new_context
-from tests.web_server import reply, web_server
+from tests.integration.library_entries import load, new_context
+from tests.support.command import Command
+from tests.support.web_server import reply, web_server
 
 
 def _check_queries(query: Callable[..., Any], mark: str) -> None:

@@ -15,8 +15,8 @@ from typing import Any
 import pytest
 
 from flowctl.portable.http_requests import http_client, http_exchange
-from tests.library_entries import load, new_context
-from tests.web_server import Reply, reply, web_server
+from tests.integration.library_entries import load, new_context
+from tests.support.web_server import Reply, reply, web_server
 
 JSON, CSV = "Content-Type: application/json", "Content-Type: text/csv"
 HEAD = b"HTTP/1.1 200 OK\r\n"

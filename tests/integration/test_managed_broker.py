@@ -23,10 +23,10 @@ from flowctl.model.ids import new_id
 from flowctl.services.cluster import connections
 from flowctl.services.control import open_control
 from flowctl.services.networks import recipe_reading, recipes
-from tests import stores
-from tests.cluster import until
 from tests.servers.authority import Authority
 from tests.servers.rabbitmq import PASSWORD, RabbitServer
+from tests.support import stores
+from tests.support.cluster import until
 
 QUORUM = {"x-queue-type": "quorum"}
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.needs import need
+from tests.support.needs import need
 
 pytestmark = pytest.mark.slow("systemd")
 

@@ -25,10 +25,10 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.maintenance import database
 from flowctl.services.networks import renaming
 from flowctl.state.accounts import account_roles
-from tests import stores
-from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
+from tests.support import stores
+from tests.support.accounts import OWNER, Team
 
 NAME = "neighbour"
 

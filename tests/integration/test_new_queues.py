@@ -10,7 +10,7 @@ from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.calls import calls
 from flowctl.services.control import open_control
 from flowctl.services.queues import queues
-from tests.stores import apply, migrate, processor
+from tests.support.stores import apply, migrate, processor
 
 SOCKETS = [f"s{number}" for number in range(20)]
 

@@ -24,10 +24,10 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.drivers import Mode
 from flowctl.state.db.postgres_commit import MANY_CALLS
 from flowctl.state.store import Store, open_store
-from tests.canvases import launch_commit, pipeline, step, success_commit
 from tests.servers.postgres import PostgresServer
-from tests.stores import NOON, empty, finished_commit, outgoing
-from tests.transactions import recorded_transactions
+from tests.support.canvases import launch_commit, pipeline, step, success_commit
+from tests.support.stores import NOON, empty, finished_commit, outgoing
+from tests.support.transactions import recorded_transactions
 
 
 @pytest.fixture

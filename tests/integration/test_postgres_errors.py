@@ -11,7 +11,7 @@ from flowctl.errors import FlowError, InvalidInput, Unavailable
 from flowctl.model.ids import CallId
 from flowctl.state.backends.postgres import PostgresDriver
 from flowctl.state.store import Store, open_store
-from tests.stores import finished_commit
+from tests.support.stores import finished_commit
 
 
 @pytest.fixture(scope="module")

@@ -13,10 +13,10 @@ from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.access import Role
 from flowctl.state.db import transaction_ids
 from flowctl.state.store import Store, open_store
-from tests import stores
-from tests.accounts import Team
-from tests.cluster import until
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.accounts import Team
+from tests.support.cluster import until
 
 AHEAD = 99_999_999_999
 

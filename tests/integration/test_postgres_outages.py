@@ -27,7 +27,7 @@ from flowctl.state.store import Store, open_store
 from tests.servers.ports import free_port
 from tests.servers.postgres import PostgresServer
 from tests.servers.proxy import Proxy
-from tests.stores import apply, finished_commit, outgoing, shop
+from tests.support.stores import apply, finished_commit, outgoing, shop
 
 LONG = 240.0
 

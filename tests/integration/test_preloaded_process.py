@@ -16,7 +16,7 @@ from agentd.__main__ import PRELOADED
 from agentd.host import processes
 from agentd.supervisor import preloaded_process
 from agentd.supervisor.preloaded_process import PreloadedProcess
-from tests.cluster import has_ended, until
+from tests.support.cluster import has_ended, until
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from schedulerd.queues.queues import (
     restore_messages,
     unfinished_replacements,
 )
-from tests.cluster import until
+from tests.support.cluster import until
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit import admin_link
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.model.ids import new_id
-from tests.inbox import consume_into_inbox, publish, until
+from tests.support.inbox import consume_into_inbox, publish, until
 
 
 def test_only_an_unused_connection_is_closed(

@@ -20,10 +20,10 @@ from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.broker.rabbit.channel_script import pause
 from flowctl.errors import BrokerUnavailable, NotFound, PublishFailed, QueueMismatch
 from flowctl.model.ids import new_id
-from tests.earlier_delays import delay_in_broker
-from tests.inbox import TIMEOUT, Inbox, outgoing, until, until_ready
 from tests.servers.ports import free_port
 from tests.servers.rabbitmq import PASSWORD
+from tests.support.earlier_delays import delay_in_broker
+from tests.support.inbox import TIMEOUT, Inbox, outgoing, until, until_ready
 
 
 @pytest.fixture

@@ -17,8 +17,8 @@ from flowctl.broker.base import Delivery, QueueSpec, Subscription
 from flowctl.broker.rabbit.amqp.wire import Connection
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.model.ids import new_id
-from tests.inbox import Inbox, consume_into_inbox, depth, publish, until, until_ready
 from tests.servers.rabbitmq import RabbitServer
+from tests.support.inbox import Inbox, consume_into_inbox, depth, publish, until, until_ready
 
 
 class Wire:

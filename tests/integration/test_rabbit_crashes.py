@@ -11,8 +11,8 @@ from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.errors import BrokerUnavailable
 from flowctl.model.ids import new_id
-from tests.inbox import Inbox, consume_into_inbox, depth, outgoing, publish, until
 from tests.servers.rabbitmq import RabbitServer
+from tests.support.inbox import Inbox, consume_into_inbox, depth, outgoing, publish, until
 
 LONG = 300.0
 

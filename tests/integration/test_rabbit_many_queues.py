@@ -16,7 +16,7 @@ from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.broker.rabbit.channel_script import pause
 from flowctl.errors import QueueMismatch
 from flowctl.model.ids import new_id
-from tests.inbox import consume_into_inbox, publish, until
+from tests.support.inbox import consume_into_inbox, publish, until
 
 METHODS = ("queue_bind",)
 

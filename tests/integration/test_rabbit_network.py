@@ -13,8 +13,8 @@ from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.errors import BrokerUnavailable
 from flowctl.model.ids import new_id
-from tests.inbox import TIMEOUT, consume_into_inbox, outgoing, publish, until
 from tests.servers.proxy import Proxy
+from tests.support.inbox import TIMEOUT, consume_into_inbox, outgoing, publish, until
 
 LONG = 300.0
 

@@ -18,14 +18,14 @@ from flowctl.broker.base import QueueSpec
 from flowctl.broker.connect import open_broker
 from flowctl.broker.rabbit.arguments import MAJORITY
 from flowctl.broker.rabbit.management.permissions import NOTHING
-from tests.cluster import until
-from tests.inbox import consume_into_inbox, publish
-from tests.ledger_site import HELD, LedgerSite, Processor, kill_together, open_ledger_site
-from tests.needs import SERVERS, need
 from tests.servers import rabbitmq
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 from tests.servers.rabbitmq_nodes import await_all, three_nodes, url_of
+from tests.support.cluster import until
+from tests.support.inbox import consume_into_inbox, publish
+from tests.support.ledger_site import HELD, LedgerSite, Processor, kill_together, open_ledger_site
+from tests.support.needs import SERVERS, need
 
 pytestmark = pytest.mark.slow("outages")
 

@@ -12,8 +12,8 @@ import pytest
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.model.ids import new_id
-from tests.inbox import consume_into_inbox, publish, until
 from tests.servers.proxy import Proxy
+from tests.support.inbox import consume_into_inbox, publish, until
 
 HELD = 1234.5
 

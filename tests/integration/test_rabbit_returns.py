@@ -12,7 +12,7 @@ import pytest
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.model.ids import new_id
-from tests.inbox import Inbox, outgoing, until_ready
+from tests.support.inbox import Inbox, outgoing, until_ready
 
 
 @pytest.fixture

@@ -15,9 +15,9 @@ from flowctl.features.monitoring.services import doctor
 from flowctl.model.calls.messages import Message
 from flowctl.model.ids import new_id
 from flowctl.services.control import open_control
-from tests import stores
-from tests.inbox import Inbox, outgoing, until, until_ready
 from tests.servers.rabbitmq import RabbitServer
+from tests.support import stores
+from tests.support.inbox import Inbox, outgoing, until, until_ready
 
 ALL = ".*"
 

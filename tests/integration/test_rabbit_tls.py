@@ -16,8 +16,8 @@ import pytest
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.model.ids import new_id
-from tests.inbox import consume_into_inbox, depth, outgoing, until
-from tests.needs import SERVERS, need_program
+from tests.support.inbox import consume_into_inbox, depth, outgoing, until
+from tests.support.needs import SERVERS, need_program
 
 LARGE = 3_000_000
 """Bytes of a message that takes many records of TLS and many frames."""

@@ -10,7 +10,7 @@ from flowctl.model.cluster.retention import DAY
 from flowctl.services.control import open_control
 from schedulerd.policy import Policy
 from schedulerd.retention import retire
-from tests.stores import finished_commit
+from tests.support.stores import finished_commit
 
 
 def test_new_records_stay_after_the_clock_was_set_back(postgres_migrated_url, tmp_path):

@@ -28,11 +28,11 @@ from flowctl.model.states import AgentStatus
 from flowctl.planning.placement import plan
 from flowctl.recipe.changes.diff import diff
 from flowctl.services.control import Control, open_control
-from tests import stores, warm_cli
-from tests.cluster import TIMEOUT, until
-from tests.fleets import SOURCE
-from tests.freezing import freeze
-from tests.stores import migrate
+from tests.support import stores, warm_cli
+from tests.support.cluster import TIMEOUT, until
+from tests.support.fleets import SOURCE
+from tests.support.freezing import freeze
+from tests.support.stores import migrate
 
 FAST = {"FLOWCTL_LEASE_TTL": "2", "FLOWCTL_LEASE_RENEW": "0.5"}
 LONG = {"FLOWCTL_LEASE_TTL": "600"}

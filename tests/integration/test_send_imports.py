@@ -10,8 +10,8 @@ from contextlib import closing
 import pytest
 
 from flowctl.model.cluster.access import Role
-from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
+from tests.support.accounts import Team
 
 SHOP = """
 from flowctl import App

@@ -28,11 +28,11 @@ from flowctl.portable.django.messages import Enqueued
 from flowctl.services.access import tokens
 from flowctl.services.calls.known_access import KnownAccess
 from flowctl.state.store import open_store
-from tests.api import Api
-from tests.cluster import Cluster, until
 from tests.servers.postgres import PostgresServer
 from tests.servers.proxy import Proxy
-from tests.stores import apply, migrate
+from tests.support.api import Api
+from tests.support.cluster import Cluster, until
+from tests.support.stores import apply, migrate
 
 RECIPE = """
 network: {name}

@@ -24,10 +24,10 @@ from flowctl.services.leader.snapshot import SnapshotReader
 from flowctl.services.queues import queues
 from flowctl.state.backends.silent_hosts import find_silent
 from flowctl.state.store import open_store
-from tests import stores
-from tests.cluster import until
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
+from tests.support import stores
+from tests.support.cluster import until
 
 Pair = tuple[PostgresServer, PostgresServer]
 

@@ -22,13 +22,13 @@ from flowctl.model.ids import new_id
 from flowctl.state.backends.postgres import PostgresDriver
 from flowctl.state.db.drivers import Mode
 from flowctl.state.store import open_store
-from tests.cluster import until
-from tests.inbox import consume_into_inbox, outgoing, publish
 from tests.servers.ports import free_port
 from tests.servers.postgres import PostgresServer
 from tests.servers.proxy import Proxy
 from tests.servers.rabbitmq import PASSWORD, RabbitServer
-from tests.stores import apply, shop
+from tests.support.cluster import until
+from tests.support.inbox import consume_into_inbox, outgoing, publish
+from tests.support.stores import apply, shop
 
 
 def listing(url: str, *ports: int | None) -> str:

@@ -24,9 +24,9 @@ from flowctl.state.backends import shared_postgres as sharing
 from flowctl.state.backends.worker_channel import WorkerSockets
 from flowctl.state.db.drivers import Mode
 from flowctl.state.store import Store, open_store
-from tests import stores
-from tests.cluster import until
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.cluster import until
 
 Open = Callable[[], Store]
 OTHER_WORKER = """

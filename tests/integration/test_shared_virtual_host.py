@@ -13,10 +13,10 @@ from pika.adapters.blocking_connection import BlockingChannel
 from pika.exceptions import ChannelClosedByBroker, ProbableAccessDeniedError
 
 from flowctl.broker.base import QueueSpec
-from tests.cluster import Cluster
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
-from tests.stores import apply, migrate, shop
+from tests.support.cluster import Cluster
+from tests.support.stores import apply, migrate, shop
 
 pytestmark = [
     pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated"),

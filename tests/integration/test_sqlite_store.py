@@ -17,8 +17,8 @@ from flowctl.base.system.write_lock import Gate
 from flowctl.errors import StateUnavailable
 from flowctl.state.backends.sqlite import SqliteDriver
 from flowctl.state.store import Store, open_store
-from tests.inbox import TIMEOUT
-from tests.stores import apply, finished_commit, shop
+from tests.support.inbox import TIMEOUT
+from tests.support.stores import apply, finished_commit, shop
 
 ROOT = Path(__file__).parents[2]
 
@@ -50,7 +50,7 @@ _COMMIT_FOR_EVER = """
 import sys
 from itertools import count
 from flowctl.state.store import open_store
-from tests.stores import finished_commit, outgoing
+from tests.support.stores import finished_commit, outgoing
 store = open_store(sys.argv[1])
 for n in count():
     won = store.traffic.recorder.commit([finished_commit(f"{n}.{i}", outgoing(f"d{n}.{i}")) for i in range(8)]).won
@@ -121,7 +121,7 @@ def test_a_reader_blocks_no_writer(store: Store, path: Path) -> None:
 _FORK = """
 import os, sys
 from flowctl.state.store import open_store
-from tests.stores import finished_commit
+from tests.support.stores import finished_commit
 store = open_store(sys.argv[1])
 store.traffic.recorder.commit([finished_commit("before")])
 child = os.fork()

@@ -17,10 +17,10 @@ from flowctl.features.hosts.services import host_install, ssh
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.host_install import HostOutcome
 from flowctl.features.hosts.services.ssh import reach
-from tests.cluster import TIMEOUT, until
-from tests.needs import need
 from tests.servers import sshd
 from tests.servers.sshd import SshServer
+from tests.support.cluster import TIMEOUT, until
+from tests.support.needs import need
 
 pytestmark = pytest.mark.slow("ssh")
 

@@ -17,11 +17,11 @@ from flowctl.features.alerts.services import alerts, stored_channels
 from flowctl.services.access import secret_values
 from flowctl.services.cluster import fleet
 from flowctl.services.control import open_control
-from tests import stores
-from tests.cluster import TIMEOUT, until
 from tests.servers.postgres import PostgresServer
+from tests.support import stores
+from tests.support.cluster import TIMEOUT, until
+from tests.support.web_server import web_server
 from tests.unit.features.alerts.jobs.test_alert_channels import OK, slack, texts
-from tests.web_server import web_server
 
 
 @contextmanager

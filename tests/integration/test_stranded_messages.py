@@ -24,9 +24,9 @@ from flowctl.model.states import AgentStatus, CallStatus, WorkerStatus
 from flowctl.services.control import Control, open_control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.leader.snapshot import SnapshotReader
-from tests import stores
-from tests.cluster import until
-from tests.scheduler_fixtures import HandClock, clock, declare
+from tests.support import stores
+from tests.support.cluster import until
+from tests.support.scheduler_fixtures import HandClock, clock, declare
 
 __all__ = ["clock", "declare"]
 

@@ -10,7 +10,7 @@ import pytest
 
 from agentd.daemon import IDLE_TICK
 from flowctl.features.hosts.services.systemd_units import SHUTDOWN
-from tests.systemd import analyze, complaints
+from tests.support.systemd import analyze, complaints
 
 pytestmark = pytest.mark.slow("systemd")
 

@@ -12,9 +12,9 @@ import pytest
 
 from flowctl import Flow
 from flowctl.model.states import DeploymentStatus
-from tests.cluster import Cluster, until
-from tests.cluster_fixtures import prepare_cluster
 from tests.servers.proxy import Proxy
+from tests.support.cluster import Cluster, until
+from tests.support.cluster_fixtures import prepare_cluster
 
 RECIPE = """
 network: outage

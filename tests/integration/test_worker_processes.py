@@ -31,10 +31,10 @@ from agentd.supervisor.worker_processes import UNKNOWN_VERSION, WorkerProcesses
 from agentd.supervisor.worker_registry import RegistryEntry, WorkerRegistry
 from flowctl.base.config.settings import Settings, load
 from flowctl.base.system import wakeup
-from tests.agent_transcript import make_assignment
-from tests.inbox import TIMEOUT, until
+from tests.support.agent_transcript import make_assignment
+from tests.support.inbox import TIMEOUT, until
 
-STAND_IN = str(Path(__file__).parents[1] / "fake_worker.py")
+STAND_IN = str(Path(__file__).with_name("fake_worker.py"))
 KEY = Key("shop", "parse.deploy1")
 NAME = "h1.shop.parse.worker.1"
 

@@ -9,11 +9,11 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests import forked_pool
 from tests.faults.hosts import is_isolated
-from tests.forked_pool import Stand, Start
 from tests.libraries.cases import CASES
-from tests.needs import need
+from tests.support import forked_pool
+from tests.support.forked_pool import Stand, Start
+from tests.support.needs import need
 
 VENV = Path(__file__).parents[2] / ".venv-libraries"
 EXECUTORS = 4

@@ -21,8 +21,8 @@ from flowctl.model.networks.flow import Task
 from flowctl.model.states import AgentStatus, CallStatus, WorkerStatus
 from flowctl.services.control import Control, open_control
 from flowctl.services.queues import queues
-from tests import approvals, stores
 from tests.options.trials import NOW, Trials
+from tests.support import approvals, stores
 
 RECIPE = """
 network: %s

@@ -46,7 +46,7 @@ from agentd.machine.inputs import (
 )
 from agentd.machine.machine import Machine
 from flowctl.model.states import DeploymentStatus, Desired, WorkerStatus
-from tests.agent_transcript import make_assignment
+from tests.support.agent_transcript import make_assignment
 
 NUMBERS = st.integers(1, 3)
 SITE = BuiltEnvironment(python="/env/bin/python")

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from flowctl.model.calls.canvas import Funnel, Node, Parallel, Pipeline, Segment, Step
 from flowctl.model.states import TERMINAL
 from flowctl.state.store import Store, open_store
-from tests.canvases import FUNCTIONS, evaluate, launch_commit, play, value_of
+from tests.support.canvases import FUNCTIONS, evaluate, launch_commit, play, value_of
 
 _ids = count()
 steps = st.sampled_from(sorted(FUNCTIONS)).map(lambda name: Step(socket=name))

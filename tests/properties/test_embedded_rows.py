@@ -23,7 +23,7 @@ from flowctl.broker.embedded.rows import NewMessage, Transaction
 from flowctl.errors import NotFound, PublishFailed
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId
-from tests.earlier_delays import insert_delayed
+from tests.support.earlier_delays import insert_delayed
 
 SPECS = {
     spec.name: spec

@@ -14,8 +14,8 @@ from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.reservations import Offer, Reservation
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.planning.desired_concurrency import is_eligible
-from tests.fleets import agent, processor
-from tests.moving_fleet import MovingFleet
+from tests.support.fleets import agent, processor
+from tests.support.moving_fleet import MovingFleet
 
 SEEDS = [*range(15), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(15, 40))]
 

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flowctl.model.networks.name_history import NameChange, NameHistory
-from tests.stores import NOON
+from tests.support.stores import NOON
 
 NETWORKS = st.sampled_from(["m.", "n."])
 PROCESSORS = st.builds("{}{}.".format, NETWORKS, st.sampled_from("abc"))

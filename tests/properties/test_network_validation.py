@@ -15,7 +15,7 @@ from flowctl.recipe.load.dump import dump
 from flowctl.recipe.load.parse import LARGEST, parse
 from flowctl.recipe.load.validate import validate
 from tests.properties.test_recipe_roundtrip import networks
-from tests.stores import processor, shop
+from tests.support.stores import processor, shop
 
 
 @pytest.mark.slow

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from flowctl.features.graph.drawing.labels import Level
 from flowctl.features.graph.drawing.layout import LayoutMetrics, Orient, lay_out, ordered_components
 from flowctl.features.graph.drawing.picture import PictureOptions, draw
-from tests.drawings import graph, overlay, read
+from tests.support.drawings import graph, overlay, read
 
 NAMES = [f"{word}{'_x' * (n % 4)}" for n, word in enumerate("abcdefghijklmno")]
 

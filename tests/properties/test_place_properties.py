@@ -18,7 +18,7 @@ from flowctl.model.states import AgentStatus, DeploymentStatus, Desired
 from flowctl.planning.desired_concurrency import is_eligible, target_concurrency
 from flowctl.planning.free_capacity import takes_new
 from flowctl.planning.placement import plan
-from tests.fleets import agent, apply_steps, deployment, fleet, processor
+from tests.support.fleets import agent, apply_steps, deployment, fleet, processor
 
 AGENTS = ["h1", "h2", "h3", "h4"]
 LABELS = st.dictionaries(st.sampled_from(["gpu", "zone"]), st.sampled_from(["a", "b"]), max_size=1)

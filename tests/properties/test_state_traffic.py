@@ -19,7 +19,7 @@ from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.store import Store, open_store
-from tests.stores import NOON, call, finished_commit, message, migrate, outgoing
+from tests.support.stores import NOON, call, finished_commit, message, migrate, outgoing
 
 _LATER = NOON + timedelta(days=300)
 _Key = tuple[str, int, str]

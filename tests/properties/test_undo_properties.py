@@ -23,7 +23,7 @@ from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import network_edits, networks, recipe_reading, recipes, undo
 from flowctl.services.queues import queues
-from tests.stores import apply, beat, empty, outgoing, processor, shop
+from tests.support.stores import apply, beat, empty, outgoing, processor, shop
 
 Act = tuple[str, str]
 

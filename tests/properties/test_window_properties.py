@@ -12,7 +12,7 @@ from flowctl.features.graph.drawing.picture import PictureOptions, draw
 from flowctl.features.graph.views.graph_rendering import Scene, compose
 from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.tones import Tone
-from tests.drawings import graph, overlay
+from tests.support.drawings import graph, overlay
 
 NAMES = "abcdefgh"
 ARROWS = st.lists(

@@ -11,12 +11,12 @@ import venv
 from pathlib import Path
 from typing import Any
 
-from tests.cluster import TIMEOUT, until
-from tests.previous_release import extract
 from tests.released.listings import held_in, joins_in
 from tests.released.recipe import write_recipe
 from tests.released.table import Release
 from tests.released.work import FOREVER, INPUT, NETWORK, is_since, merged, work_of
+from tests.support.cluster import TIMEOUT, until
+from tests.support.previous_release import extract
 
 _RENAME_HOST = "import socket; socket.gethostname = lambda: 'released'"
 _IMPORTS = "from datetime import UTC, datetime, timedelta\nfrom waits import *\n"

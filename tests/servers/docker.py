@@ -7,8 +7,8 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from tests.cluster import until
 from tests.servers.podman import Podman
+from tests.support.cluster import until
 
 _GUARDIAN = """
 ip link set lo up

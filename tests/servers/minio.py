@@ -10,8 +10,8 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from tests.cluster import until
 from tests.servers.ports import free_port
+from tests.support.cluster import until
 
 CREDENTIALS = {"AWS_ACCESS_KEY_ID": "flowctl-test", "AWS_SECRET_ACCESS_KEY": "not-a-secret"}
 BUCKET = "values"

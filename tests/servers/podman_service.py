@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 import subprocess
 
-from tests.cluster import TIMEOUT, until
 from tests.servers.podman import Podman
+from tests.support.cluster import TIMEOUT, until
 
 
 class PodmanService(Podman):

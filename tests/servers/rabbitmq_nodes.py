@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 
 from flowctl.base.config.addresses import with_hosts
-from tests.cluster import until
 from tests.servers.rabbitmq import RabbitServer
+from tests.support.cluster import until
 
 _SETTINGS = "cluster_partition_handling = pause_minority\nnet_ticktime = 20\n"
 

@@ -122,7 +122,9 @@ class SshServer:
         """Link what flowctl needs, and not flowctl itself: that is what is to be installed."""
         packages = self.folder / "packages"
         packages.mkdir()
-        (packages / "sitecustomize.py").symlink_to(Path(__file__).parents[1] / "shared_bytecode.py")
+        (packages / "sitecustomize.py").symlink_to(
+            Path(__file__).parents[1] / "support/shared_bytecode.py"
+        )
         for name in ("purelib", "platlib"):
             for item in Path(sysconfig.get_path(name)).iterdir():
                 link = packages / item.name

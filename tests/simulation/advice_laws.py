@@ -22,13 +22,13 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import earlier_replays, failed_calls, run_states
 from flowctl.services.runs.run_waits import WaitReader
-from tests import advice
 from tests.simulation.compositions import Failed
 from tests.simulation.descent import Unspecified
 from tests.simulation.graph import Flow
 from tests.simulation.interpreter import Interpreter
 from tests.simulation.laws import Violation
 from tests.simulation.trial import Trial
+from tests.support import advice
 
 if TYPE_CHECKING:
     from tests.simulation.course import Runtime

@@ -20,7 +20,6 @@ from flowctl.model.states import ACTIVE
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.waits import waits
-from tests.cluster import TIMEOUT, Cluster
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 from tests.simulation import course, local, report
@@ -30,6 +29,7 @@ from tests.simulation.graph import FAR, HOME, Flow
 from tests.simulation.key_laws import SCHEDULE_PERIODS
 from tests.simulation.recipes import REAL, Layout, documents
 from tests.simulation.trial import Trial, apply
+from tests.support.cluster import TIMEOUT, Cluster
 
 KINDS = ("daemons-embedded", "daemons-servers")
 ROUND = 25

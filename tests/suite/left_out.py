@@ -11,8 +11,8 @@ from collections.abc import Generator
 
 import pytest
 
-from tests.needs import SEPARATOR
 from tests.suite.deadline import NO_TIME_LEFT
+from tests.support.needs import SEPARATOR
 
 
 @pytest.hookimpl(wrapper=True)

@@ -46,8 +46,8 @@ CODE_OF_PARTS = {
         "flowctl/*host*", "flowctl/*upgrade*", "systemd/*", "flowctl/*ssh*", "flowctl/cli/*",
         "flowctl/services/networks/*", "flowctl/services/sources/*",
         "flowctl/state/migrations/*", "flowctl/state/schema.py", "flowctl/state/db/old_processes.py",
-        "tests/*ssh*", "tests/acceptance/test_host*", "tests/remote_hosts.py", "tests/previous_release.py",
-        "recipes/webshop/*", "docs/guides/ci.md", "tests/pipelines.py",
+        "tests/*ssh*", "tests/acceptance/test_host*", "tests/support/remote_hosts.py", "tests/support/previous_release.py",
+        "recipes/webshop/*", "docs/guides/ci.md", "tests/support/pipelines.py",
     ),
     "containers": (
         "*contain*", "*image*", "*podman*", "*docker*", "*compose.*", "Containerfile",

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.cluster import until
-from tests.command import Command
+from tests.support.cluster import until
+from tests.support.command import Command
 from tests.surface.listing import RECIPE
 
 

@@ -9,7 +9,7 @@ import pytest
 from textual.css.model import RuleSet
 from textual.css.stylesheet import Stylesheet
 
-from tests import screen
+from tests.support import screen
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -14,9 +14,9 @@ from flowctl.services.editing import library
 from flowctl.services.networks import recipes
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
-from tests import screen
-from tests.editors import confirm_draft
-from tests.screen import Home, Screen
+from tests.support import screen
+from tests.support.editors import confirm_draft
+from tests.support.screen import Home, Screen
 from tests.tui.test_tui_network_editor import open_graph
 from tests.tui.test_tui_settings import fill, spec
 

@@ -12,9 +12,9 @@ from flowctl.tui.commands import menu
 from flowctl.tui.commands.helping import help_lines, option_lines
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.registry import registry
-from tests import sample_applications, stores
-from tests import screen as screens
-from tests.screen import Home, Screen
+from tests.support import sample_applications, stores
+from tests.support import screen as screens
+from tests.support.screen import Home, Screen
 
 RECIPE_WORD = re.compile(r"\b(?:network|socket|plug)s?\b")
 

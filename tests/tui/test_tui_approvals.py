@@ -7,9 +7,9 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import CallStatus
 from flowctl.tui.app import CockpitOptions
-from tests import stores
-from tests.approvals import of_event, request
-from tests.screen import Home, Screen
+from tests.support import stores
+from tests.support.approvals import of_event, request
+from tests.support.screen import Home, Screen
 
 
 @pytest.mark.slow

@@ -9,8 +9,8 @@ import pytest
 import flowctl
 from flowctl.output.render.basics.ascii_text import to_ascii
 from flowctl.tui.app import CockpitOptions
-from tests import sample_cluster
-from tests.screen import Home, Screen
+from tests.support import sample_cluster
+from tests.support.screen import Home, Screen
 
 ROOMS = ("output/render", "tui", "features/*/text", "features/*/views", "features/*/drawing")
 OTHERWISE = {"text_width.py", "yaml.py"}

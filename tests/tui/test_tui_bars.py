@@ -15,7 +15,7 @@ from flowctl.tui.core.messages import Notice
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.registry import registry
-from tests.stores import NOON
+from tests.support.stores import NOON
 
 NAMES = "More Overview Networks Graph Queues Processors Hosts Logs Events Calls".split()  # noqa: SIM905
 STATE = State(

@@ -8,7 +8,7 @@ from textual import events
 from flowctl.output.render.basics.lines import line
 from flowctl.services.cluster import processors
 from flowctl.tui.app import CockpitOptions
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 
 
 @pytest.mark.slow

@@ -12,9 +12,9 @@ from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import failed_calls
 from flowctl.services.queues import queues
-from tests import stores
-from tests.command import Command
-from tests.screen import Home, Screen, shop
+from tests.support import stores
+from tests.support.command import Command
+from tests.support.screen import Home, Screen, shop
 
 RUN = f"{7:032x}"
 FIRST, SECOND, THIRD = (f"{n:032x}" for n in (0xA1, 0xB2, 0xC3))

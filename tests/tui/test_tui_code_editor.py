@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.tui.app import Cockpit
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 from tests.tui.test_tui_network_editor import open_graph
 
 

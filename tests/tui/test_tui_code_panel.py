@@ -6,7 +6,7 @@ from flowctl.output.render.basics import highlighting
 from flowctl.output.render.basics.highlighting import highlight
 from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.widgets.code_panel import CodePanel, Page
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 
 
 @pytest.mark.slow

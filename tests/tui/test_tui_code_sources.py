@@ -11,9 +11,9 @@ from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.services.cluster import processors
 from flowctl.services.sources.git_code import Repository
-from tests.editors import confirm_draft
-from tests.needs import SERVERS, need_program
-from tests.screen import Home, Screen
+from tests.support.editors import confirm_draft
+from tests.support.needs import SERVERS, need_program
+from tests.support.screen import Home, Screen
 from tests.tui.test_tui_network_editor import open_graph
 
 PRICE = '''

@@ -16,7 +16,7 @@ from flowctl.tui.commands.commands import (
     complete,
     parse,
 )
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 
 WORDS = CommandNames(
     views={"queues": "queues", "processors": "processors", "flows": "flows", "networks": "flows"},

@@ -16,7 +16,7 @@ from flowctl.services.queues import queues
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.core.background_reads import FeedReading
 from flowctl.tui.core.programs import Execution, answer
-from tests.screen import TIMEOUT, Home, Screen
+from tests.support.screen import TIMEOUT, Home, Screen
 from tests.tui.test_tui_web import read_until, serve_cockpit
 
 SHELL = CockpitOptions(shell=dict.fromkeys(COMMANDS, ""))

@@ -15,9 +15,9 @@ from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
 from flowctl.tui.commands.switch_context import in_shell
 from flowctl.tui.core.background_reads import Link
-from tests import screen
-from tests.screen import Home, Screen
 from tests.servers.ports import free_port
+from tests.support import screen
+from tests.support.screen import Home, Screen
 
 
 @pytest.fixture

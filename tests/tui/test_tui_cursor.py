@@ -6,8 +6,8 @@ from flowctl.features.monitoring.views.outline import Outline
 from flowctl.features.monitoring.views.overview import OverviewView
 from flowctl.model.states import AgentStatus
 from flowctl.tui.core.textview import TextView
-from tests import sample_cluster, stores
-from tests.screen import Home, Screen
+from tests.support import sample_cluster, stores
+from tests.support.screen import Home, Screen
 
 
 @pytest.fixture

@@ -14,8 +14,8 @@ from flowctl.output.render.basics.lines import line
 from flowctl.services.queues import queues
 from flowctl.tui.core.dashboard import Dashboard, Sheet, Tile, columns
 from flowctl.tui.core.view_history import ViewLocation
-from tests import stores
-from tests.screen import Home, Screen
+from tests.support import stores
+from tests.support.screen import Home, Screen
 
 
 class Three(Dashboard):

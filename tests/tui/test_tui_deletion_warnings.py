@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from flowctl.services.access import secret_values
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 
 
 @pytest.mark.slow

@@ -12,8 +12,8 @@ from flowctl.model.networks.flow import NetworkSpec, Source, SourceKind
 from flowctl.model.states import CallStatus
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.widgets.code_panel import CodePanel
-from tests import stores
-from tests.screen import Home, Screen
+from tests.support import stores
+from tests.support.screen import Home, Screen
 
 DEV = CockpitOptions(statuses=SimpleQueue())
 TASKS = "from rates import Rates\n\ndef mail(n): ...\n\ndef price(n):\n    return Rates().of(n)\n"

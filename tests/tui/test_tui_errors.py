@@ -9,8 +9,8 @@ from flowctl.model.states import CallStatus
 from flowctl.services.calls import cancellations, failed_calls
 from flowctl.services.queues import queues
 from flowctl.tui.widgets.textual_internals import cells
-from tests import stores
-from tests.screen import Home, Screen
+from tests.support import stores
+from tests.support.screen import Home, Screen
 
 
 @pytest.fixture

@@ -5,8 +5,8 @@ import pytest
 from flowctl.services.cluster import processors
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.views.events import EventList
-from tests import sample_cluster
-from tests.screen import Home, Screen
+from tests.support import sample_cluster
+from tests.support.screen import Home, Screen
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import pytest
 
 from flowctl.tui.commands.clipboard import hand_over, native
 from flowctl.tui.core.input_history import MOST, InputHistory
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 
 
 @pytest.mark.slow

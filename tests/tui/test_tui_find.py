@@ -6,8 +6,8 @@ from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import FoundRun, RunLocation, Tag
 from flowctl.output.render.basics.listing import board, fit, widths
 from flowctl.output.render.calls.found_runs import found_runs
-from tests import stores
-from tests.screen import Home, Screen
+from tests.support import stores
+from tests.support.screen import Home, Screen
 
 
 @pytest.mark.slow

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.features.monitoring.views.overview import OverviewView
-from tests.screen import Screen, home
+from tests.support.screen import Screen, home
 
 
 @pytest.mark.slow

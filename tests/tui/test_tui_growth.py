@@ -9,8 +9,8 @@ import pytest
 
 from flowctl.tui.core import view_history
 from flowctl.tui.core.view_history import History, ViewLocation
-from tests.growth import Afternoon, count_objects, growth_by_type, hire, watch
-from tests.screen import Home, Screen
+from tests.support.growth import Afternoon, count_objects, growth_by_type, hire, watch
+from tests.support.screen import Home, Screen
 
 SECONDS = 5
 """Readings of each view in a round."""

@@ -44,7 +44,7 @@ from flowctl.services.queues import queues, trash
 from flowctl.tui.core.actions import Action
 from flowctl.tui.core.targets import Target
 from flowctl.tui.registry import registry
-from tests import approvals, sample_cluster, screen, stores
+from tests.support import approvals, sample_cluster, screen, stores
 
 REGISTRY = registry()
 DEEDS = [action for action in REGISTRY if action.effect is not None]

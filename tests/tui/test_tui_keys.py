@@ -12,7 +12,7 @@ from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.targets import Target
 from flowctl.tui.registry import registry
 from flowctl.tui.views import VIEWS
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 
 REGISTRY = registry()
 KINDS_AND_NONE = ["", *KINDS]

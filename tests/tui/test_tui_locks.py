@@ -8,7 +8,7 @@ import pytest
 
 from flowctl.model.cluster.journal import Author
 from flowctl.services.cluster import locks, processors
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 
 
 @pytest.mark.slow

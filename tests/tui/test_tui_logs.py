@@ -11,9 +11,9 @@ from flowctl.services.logs.log_tail import Tail
 from flowctl.services.logs.logs import Filter
 from flowctl.tui.views.logs import Logs
 from flowctl.tui.widgets.scroll import Scroll
-from tests import sample_cluster, stores
-from tests.command import Command
-from tests.screen import Home, Screen, shop
+from tests.support import sample_cluster, stores
+from tests.support.command import Command
+from tests.support.screen import Home, Screen, shop
 
 
 def record(home: Home, number: int, level: str = "info", text: str = "") -> str:

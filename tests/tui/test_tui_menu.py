@@ -4,7 +4,7 @@ import pytest
 
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.widgets.themes import THEMES
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 
 
 async def at_menu(screen: Screen, *words: str) -> None:

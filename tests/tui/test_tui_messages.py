@@ -5,8 +5,8 @@ import json
 import pytest
 
 from flowctl.services.queues import queues
-from tests import stores
-from tests.screen import Home, Screen
+from tests.support import stores
+from tests.support.screen import Home, Screen
 
 QUEUE, DEAD = "shop.parse.do", "shop.mail.do.dead"
 

@@ -17,10 +17,10 @@ from flowctl.tui.app import CockpitOptions
 from flowctl.tui.commands.helping import filter_options
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
-from tests import screen
-from tests.editors import confirm_draft, save_in_editor
-from tests.screen import Home, Screen
-from tests.stores import NOON
+from tests.support import screen
+from tests.support.editors import confirm_draft, save_in_editor
+from tests.support.screen import Home, Screen
+from tests.support.stores import NOON
 
 TOTAL = "def total(order, rate): return order\n"
 RECEIPT = "def receipt(order): return order\n"

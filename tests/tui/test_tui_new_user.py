@@ -6,7 +6,7 @@ import pytest
 
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.model.networks.naming import plug_name
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 from tests.tui.test_tui_network_editor import open_graph, view
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 from tests.tui.test_tui_network_editor import open_graph
 
 

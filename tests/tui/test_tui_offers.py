@@ -12,9 +12,9 @@ from flowctl.tui.app import CockpitOptions
 from flowctl.tui.commands.helping import option_lines
 from flowctl.tui.commands.rights import denied_actions
 from flowctl.tui.registry import registry
-from tests import screen
-from tests.screen import Home, Screen
-from tests.stores import NOON
+from tests.support import screen
+from tests.support.screen import Home, Screen
+from tests.support.stores import NOON
 
 
 def token(role: Role) -> Token:

@@ -13,7 +13,7 @@ from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
 from flowctl.tui.core import confirmation
 from flowctl.tui.core.background_reads import Link
-from tests.screen import TIMEOUT, Home, Screen
+from tests.support.screen import TIMEOUT, Home, Screen
 
 
 class Lost:

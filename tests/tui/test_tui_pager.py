@@ -4,7 +4,7 @@ import pytest
 
 from flowctl.output.render.basics.lines import line
 from flowctl.tui.core.textview import TextView
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 
 
 @pytest.mark.slow

@@ -9,7 +9,7 @@ import pytest
 from flowctl.base.text.formatting import clock_time
 from flowctl.services import operations
 from flowctl.services.cluster import processors
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 from tests.tui.features.graph.test_tui_graph import open_graph
 
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 
 RECIPE = {
     "network": "shop",

@@ -1,5 +1,5 @@
 """What every view looks like, cell by cell, in sizes and themes; the files are for looking at, too: any browser
-shows them, and `tests/svg.py` says how they are read.
+shows them, and `tests/support/svg.py` says how they are read.
 
 `make screens` writes them again: look at the difference.
 """
@@ -16,10 +16,10 @@ from flowctl.model.cluster.alerts import Alert
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.core.view_history import History, ViewLocation
 from flowctl.tui.views import VIEWS
-from tests import sample_cluster, screen
-from tests.editors import save_in_editor
-from tests.screen import Home, Screen
 from tests.screens import complete_picture, picture
+from tests.support import sample_cluster, screen
+from tests.support.editors import save_in_editor
+from tests.support.screen import Home, Screen
 
 FOLDER = Path(__file__).parent / "pictures"
 SIZES = ((80, 24), (120, 40), (200, 50))

@@ -5,8 +5,8 @@ import pytest
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.core import keymap
 from flowctl.tui.registry import registry
-from tests import sample_cluster
-from tests.screen import Home, Screen
+from tests.support import sample_cluster
+from tests.support.screen import Home, Screen
 
 
 @pytest.mark.parametrize("name", keymap.PRESETS)

@@ -7,7 +7,7 @@ import pytest
 from flowctl.model.cluster.access import Role
 from flowctl.services.access import accounts, tokens
 from flowctl.services.networks import networks, renaming
-from tests.screen import Home, Screen, shop
+from tests.support.screen import Home, Screen, shop
 
 
 @pytest.mark.slow

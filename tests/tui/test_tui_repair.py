@@ -9,9 +9,9 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.states import CallStatus
 from flowctl.services.calls.failing_lines import failing_line
 from flowctl.services.cluster import processors
-from tests import stores
-from tests.editors import confirm_draft
-from tests.screen import Home, Screen
+from tests.support import stores
+from tests.support.editors import confirm_draft
+from tests.support.screen import Home, Screen
 from tests.tui.test_tui_network_editor import open_graph
 
 CODE = "def _unused(): pass\n\ndef do(x):\n    return 100 / x\n"

@@ -8,9 +8,9 @@ from flowctl.model.local_run import Ending, Trial
 from flowctl.services.control import Control
 from flowctl.services.editing import drafts
 from flowctl.services.networks.recipes import Plan
-from tests.cluster import until
-from tests.editors import confirm_draft
-from tests.screen import Home, Screen
+from tests.support.cluster import until
+from tests.support.editors import confirm_draft
+from tests.support.screen import Home, Screen
 from tests.tui.test_tui_network_editor import editor, open_graph, spec, view
 
 CONDITIONS = "def is_big(order): return order > 9\n\ndef is_small(order): return order < 2\n"

@@ -17,8 +17,8 @@ from flowctl.services.queues import queues
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.views import run_list
-from tests import approvals, stores
-from tests.screen import Home, Screen
+from tests.support import approvals, stores
+from tests.support.screen import Home, Screen
 
 FAILED, FIRST, SECOND, LATER = (digits * 16 for digits in ("11", "b1", "33", "44"))
 

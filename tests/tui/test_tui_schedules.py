@@ -7,8 +7,8 @@ import pytest
 from flowctl.model.networks.schedule import Schedule
 from flowctl.services.calls import keyed_schedules, schedules
 from flowctl.services.queues import queues
-from tests import sample_cluster
-from tests.screen import Home, Screen
+from tests.support import sample_cluster
+from tests.support.screen import Home, Screen
 
 
 @pytest.fixture

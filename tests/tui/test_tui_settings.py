@@ -14,9 +14,9 @@ from flowctl.services.queues import queues
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
-from tests.editors import confirm_draft
-from tests.screen import Home, Screen, shop
-from tests.stores import outgoing
+from tests.support.editors import confirm_draft
+from tests.support.screen import Home, Screen, shop
+from tests.support.stores import outgoing
 from tests.tui.test_tui_network_editor import editor, open_graph
 
 

@@ -15,8 +15,8 @@ import pytest
 
 from flowctl.model.cluster.access import Role
 from flowctl.services.access import tokens
-from tests import browser
-from tests.screen import TIMEOUT, Home, shop
+from tests.support import browser
+from tests.support.screen import TIMEOUT, Home, shop
 from tests.tui.test_tui_web import read_until
 
 OPTIONS = ("--host", "127.0.0.1", "--port", "0")

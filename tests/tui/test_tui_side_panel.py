@@ -3,8 +3,8 @@
 import pytest
 from textual import events
 
-from tests import sample_cluster
-from tests.screen import Home, Screen
+from tests.support import sample_cluster
+from tests.support.screen import Home, Screen
 
 
 @pytest.fixture

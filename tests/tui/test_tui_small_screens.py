@@ -28,8 +28,8 @@ from flowctl.model.networks.flow import (
 from flowctl.model.networks.topology import topology_of
 from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.tones import Tone
-from tests.screen import Home, Screen, shop
-from tests.stores import NOON
+from tests.support.screen import Home, Screen, shop
+from tests.support.stores import NOON
 
 ROOM = GraphRequest(width=80, height=20)
 STEPS = ("check-order", "price-items", "charge-card", "pack-parcel", "send-receipt", "archive")

@@ -10,10 +10,10 @@ from flowctl.model.networks.source import Source, SourceKind
 from flowctl.output.render.networks.commits import running_commits, running_lines
 from flowctl.services.cluster import processors
 from flowctl.services.sources.git_history import GitHistory
-from tests import fleets
-from tests.editors import confirm_draft
-from tests.repositories import Repository
-from tests.screen import Home, Screen
+from tests.support import fleets
+from tests.support.editors import confirm_draft
+from tests.support.repositories import Repository
+from tests.support.screen import Home, Screen
 from tests.tui.test_tui_network_editor import open_graph
 
 

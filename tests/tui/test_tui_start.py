@@ -9,8 +9,8 @@ from flowctl.tui.app import CockpitOptions
 from flowctl.tui.core import keymap
 from flowctl.tui.registry import registry
 from flowctl.tui.widgets.themes import choose, is_plain
-from tests.command import Command
-from tests.screen import Home, Screen
+from tests.support.command import Command
+from tests.support.screen import Home, Screen
 
 
 def test_start_without_a_terminal_suggests_a_remedy(tmp_path: Path) -> None:

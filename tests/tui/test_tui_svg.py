@@ -10,7 +10,7 @@ from rich.segment import Segment
 from rich.style import Style
 from textual.app import App
 
-from tests import svg
+from tests.support import svg
 
 DARK, LIGHT = App().ansi_theme_dark, App().ansi_theme_light
 

@@ -8,8 +8,8 @@ from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.widgets.canvas import _style
 from flowctl.tui.widgets.themes import THEMES, ColorTheme
-from tests import svg
-from tests.screen import Home, Screen
+from tests.support import svg
+from tests.support.screen import Home, Screen
 
 KNOWN = [color_theme for color_theme in THEMES.values() if color_theme.name not in ("ansi", "mono")]
 """The themes whose colours do not depend on the terminal, unless it has a light ground."""

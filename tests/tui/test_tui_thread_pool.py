@@ -7,8 +7,8 @@ from contextlib import nullcontext
 
 from flowctl.services.control import Control
 from flowctl.tui.core.background_reads import ThreadPool
-from tests.inbox import until
-from tests.screen import TIMEOUT, Home
+from tests.support.inbox import until
+from tests.support.screen import TIMEOUT, Home
 
 
 def test_a_thread_runs_the_next_job_after_a_failed_one(home: Home) -> None:

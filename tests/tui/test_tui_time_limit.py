@@ -7,7 +7,7 @@ import pytest
 
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.core import programs
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 
 SLOW = "import time; print('half way', flush=True); time.sleep(600)"
 

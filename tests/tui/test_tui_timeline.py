@@ -11,11 +11,11 @@ from contextlib import suppress
 import pytest
 
 from flowctl.tui.core.targets import Target
-from tests import stores
-from tests.approvals import request
 from tests.bench import large_runs
-from tests.command import ROOT, Command
-from tests.screen import Home, Screen, shop
+from tests.support import stores
+from tests.support.approvals import request
+from tests.support.command import ROOT, Command
+from tests.support.screen import Home, Screen, shop
 
 
 @pytest.fixture

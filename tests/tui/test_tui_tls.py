@@ -14,8 +14,8 @@ import pytest
 import requests
 
 from flowctl.model.cluster.access import Role
-from tests.needs import SERVERS, need_program
-from tests.screen import TIMEOUT, Home
+from tests.support.needs import SERVERS, need_program
+from tests.support.screen import TIMEOUT, Home
 from tests.tui.test_tui_shared_web import serve_cockpits, token
 from tests.tui.test_tui_web import read_until
 

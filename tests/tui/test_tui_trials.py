@@ -9,9 +9,9 @@ from flowctl.services.calls import calls
 from flowctl.services.networks import sockets
 from flowctl.services.queues import queues
 from flowctl.tui.app import CockpitOptions
-from tests.cluster import until
-from tests.editors import save_in_editor
-from tests.screen import Home, Screen, shop
+from tests.support.cluster import until
+from tests.support.editors import save_in_editor
+from tests.support.screen import Home, Screen, shop
 
 
 async def open_graph(shown: Screen) -> None:

@@ -13,8 +13,8 @@ from flowctl.errors import StateUnavailable
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
 from flowctl.tui.core.listview import ListView
-from tests import sample_cluster
-from tests.screen import TIMEOUT, Home, Screen
+from tests.support import sample_cluster
+from tests.support.screen import TIMEOUT, Home, Screen
 
 Play = Callable[[Screen], Awaitable[None]]
 

@@ -5,8 +5,8 @@ import pytest
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
-from tests import stores
-from tests.screen import Home, Screen
+from tests.support import stores
+from tests.support.screen import Home, Screen
 
 
 def scale_elsewhere(home: Home) -> None:

@@ -13,7 +13,7 @@ from flowctl.tui.commands import user_config
 from flowctl.tui.core.actions import Group
 from flowctl.tui.registry import registry
 from flowctl.tui.views import VIEWS
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 
 
 def complaint(folder: Path) -> str:

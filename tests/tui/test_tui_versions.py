@@ -8,7 +8,7 @@ import pytest
 
 from flowctl.model.cluster.journal import Author
 from flowctl.services.cluster import processors
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 from tests.tui.test_tui_pictures import SIZES, compare
 
 

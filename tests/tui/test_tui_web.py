@@ -13,8 +13,8 @@ from urllib.parse import urlsplit
 import aiohttp
 import pytest
 
-from tests import browser
-from tests.screen import TIMEOUT, Home
+from tests.support import browser
+from tests.support.screen import TIMEOUT, Home
 
 
 @contextlib.contextmanager

@@ -4,7 +4,7 @@ import pytest
 from textual.geometry import Region
 
 from flowctl.services.cluster import processors
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 
 
 @pytest.mark.slow

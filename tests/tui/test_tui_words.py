@@ -19,7 +19,7 @@ from flowctl.tui.commands.commands import (
     Shell,
     parse,
 )
-from tests.screen import Screen
+from tests.support.screen import Screen
 
 NAMES = {"network": ["shop"], "processor": ["price"], "socket": ["price.total"]}
 IN_COCKPIT = {
@@ -52,7 +52,7 @@ IN_COCKPIT = {
 @pytest.fixture(scope="module")
 def words(tmp_path_factory: pytest.TempPathFactory) -> CommandNames:
     """Return the words of the real cockpit with the real commands."""
-    from tests import screen as screens
+    from tests.support import screen as screens
 
     found: list[CommandNames] = []
 

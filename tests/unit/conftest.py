@@ -9,7 +9,7 @@ import pytest
 
 from flowctl.base.config.settings import load
 from flowctl.services.control import Control, open_control
-from tests.stores import migrate
+from tests.support.stores import migrate
 
 
 @pytest.fixture

@@ -26,7 +26,7 @@ from flowctl.services.networks import python_flows
 from flowctl.services.networks.renamed_queues import move_notes
 from flowctl.services.sources import celery_plans
 from flowctl.services.sources.probes import Description
-from tests.projects import write
+from tests.support.projects import write
 
 CONF = SimpleNamespace(worker_pool="prefork", worker_concurrency=None)
 SOURCE = "source: {path: ., celery: [celery -A shop worker -c 2, celery -A shop beat]}"

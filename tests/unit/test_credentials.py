@@ -10,7 +10,7 @@ import pytest
 from flowctl.base.config.settings import load
 from flowctl.errors import Misconfigured
 from flowctl.features.hosts.services import systemd_units
-from tests.systemd import complaints
+from tests.support.systemd import complaints
 
 URLS = {"state": "postgresql://me@db/flowctl", "broker": "amqp://me:secret@mq/"}
 UNITS = Path(__file__).parents[2] / "systemd"

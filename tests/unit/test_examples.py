@@ -18,8 +18,8 @@ import agentd
 import flowctl
 import schedulerd
 from flowctl import client
-from tests.needs import WITH_DJANGO_TASKS
-from tests.pages import DOCS, GENERATED
+from tests.support.needs import WITH_DJANGO_TASKS
+from tests.support.pages import DOCS, GENERATED
 
 FINDER = doctest.DocTestFinder()
 PAGE = "".join(GENERATED.sub("", page.read_text()) for page in sorted(DOCS.rglob("*.md")))

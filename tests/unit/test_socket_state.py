@@ -34,8 +34,8 @@ from flowctl.services.waits import waits
 from flowctl.tui.core.targets import Target
 from schedulerd.fleet.autoscale import Autoscaler
 from schedulerd.schedules.cron import Cron
-from tests import stores
-from tests.scheduler_fixtures import clock, control, term
+from tests.support import stores
+from tests.support.scheduler_fixtures import clock, control, term
 from tests.unit.features.alerts.jobs.test_alerts import alarms_of
 from tests.unit.services.test_service_blocked_messages import QUEUE, declare, look, request, serve
 

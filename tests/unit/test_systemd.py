@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.base.daemons.systemd import READY, WATCHDOG, notify, status
-from tests.inbox import TIMEOUT
+from tests.support.inbox import TIMEOUT
 
 
 def _listen(address: str) -> socket.socket:

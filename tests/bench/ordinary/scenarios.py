@@ -14,7 +14,7 @@ from tests.bench.options import Options
 from tests.bench.ordinary.ledger import Call, busy_share, dispatch_ideally, idle_share
 from tests.bench.ordinary.systems import System, running
 from tests.bench.ordinary.traffic import Mix, Send, draw
-from tests.cluster import until
+from tests.support.cluster import until
 
 TASKS = 24
 METHOD = (

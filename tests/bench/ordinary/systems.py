@@ -21,10 +21,10 @@ from tests.bench.ordinary.traffic import Send
 from tests.bench.race.marks import Marks
 from tests.bench.race.peers import CELERY_OPTIONS, Peer
 from tests.bench.race.project import Project
-from tests.cluster import until
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 from tests.servers.redis import RedisServer
+from tests.support.cluster import until
 
 PROCESSES = 4
 """Executors of each worker."""

@@ -20,7 +20,7 @@ from flowctl.services.control import Control
 from tests.bench.cluster import Cluster
 from tests.bench.race import bare
 from tests.bench.race.marks import WIDE, Marks, Nap, flows, rate, time_to_join
-from tests.cluster import until
+from tests.support.cluster import until
 
 NETWORK = "race"
 WORKERS = 4

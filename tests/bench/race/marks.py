@@ -6,7 +6,7 @@ import struct
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.cluster import until
+from tests.support.cluster import until
 
 WARM = 0.1
 """The first part of a run does not count: connections and windows open then."""

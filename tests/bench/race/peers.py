@@ -16,7 +16,7 @@ import psutil
 
 from tests.bench.race.marks import WIDE, Marks, Nap, flows, rate, time_to_join
 from tests.bench.race.steady import SteadyLoad
-from tests.environments import environment
+from tests.support.environments import environment
 
 HERE = Path(__file__).parent
 PACKAGES = {

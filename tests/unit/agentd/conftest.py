@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agentd.execution.frames import Kind
-from tests.executors import PYTHONS, Bench
+from tests.unit.executors import PYTHONS, Bench
 
 
 @pytest.fixture(params=PYTHONS, ids=[Path(python).name for python in PYTHONS])

@@ -11,7 +11,7 @@ from agentd.machine.inputs import AssignmentsRead, Built, DatabaseUnavailable, E
 from agentd.machine.machine import Machine
 from agentd.supervisor.event_sources import Builders, ProcessEnded, QueueItem
 from flowctl.base.clock import SystemClock
-from tests.agent_transcript import FIRST, SITE, make_assignment
+from tests.support.agent_transcript import FIRST, SITE, make_assignment
 
 
 def test_every_new_assignment_listing_notifies_workers() -> None:

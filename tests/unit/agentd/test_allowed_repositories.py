@@ -17,7 +17,7 @@ from agentd.provisioning.mirrors import NO_REDIRECTS, git_settings
 from agentd.provisioning.sources import fetch_code
 from flowctl.base.clock import SystemClock
 from flowctl.model.networks.flow import Source, SourceKind
-from tests.needs import SERVERS, need_program
+from tests.support.needs import SERVERS, need_program
 from tests.unit.agentd.test_submodules import Repositories
 
 

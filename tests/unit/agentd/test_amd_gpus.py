@@ -10,7 +10,7 @@ import pytest
 
 from agentd.host.gpu_assignments import Gpu
 from agentd.host.gpu_detection import detect
-from tests.gpus import nvidia_smi
+from tests.support.gpus import nvidia_smi
 
 LISTED = [
     {

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from agentd.execution.frames import Kind
-from tests.executors import Bench, printed_text
 from tests.unit.agentd.test_inside_tasks import HEAD, PLACE
+from tests.unit.executors import Bench, printed_text
 
 CODE = """
 kept = []

@@ -14,7 +14,7 @@ from flowctl.errors import RecipeError
 from flowctl.model.networks.limits import Batch
 from flowctl.recipe.load.dump import dump
 from flowctl.recipe.load.parse import parse
-from tests import flows
+from tests.support import flows
 
 RECIPE = """version: 1
 network: shop

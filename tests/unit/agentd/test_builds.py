@@ -20,7 +20,7 @@ from agentd.provisioning.builds import (
 )
 from flowctl.base.clock import SystemClock
 from flowctl.errors import BuildFailed
-from tests.inbox import TIMEOUT
+from tests.support.inbox import TIMEOUT
 
 CLOCK = SystemClock()
 

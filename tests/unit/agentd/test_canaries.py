@@ -15,8 +15,8 @@ from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.rollouts import CanarySide
 from flowctl.model.ids import RunId, new_id
 from flowctl.model.states import WorkerStatus
-from tests.agent_transcript import SITE, Playbook, make_assignment
-from tests.flows import NOW, item, route
+from tests.support.agent_transcript import SITE, Playbook, make_assignment
+from tests.support.flows import NOW, item, route
 
 PARSE = "parse.deploy1"
 KEY = Key("shop", PARSE)

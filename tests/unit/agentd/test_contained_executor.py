@@ -22,8 +22,8 @@ from agentd.worker.executors.executor_setup import needs_new_executors, setup_of
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import Source, SourceKind
-from tests.agent_transcript import make_assignment
-from tests.inbox import TIMEOUT, until
+from tests.support.agent_transcript import make_assignment
+from tests.support.inbox import TIMEOUT, until
 
 CONTAINER = Container(image="python:3")
 FAKE_ENGINE = """

@@ -20,9 +20,9 @@ from agentd.supervisor.event_sources import Builders, QueueItem
 from flowctl.errors import BuildFailed
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Source, SourceKind
-from tests import executor_harness
-from tests.agent_transcript import Playbook, make_assignment
-from tests.inbox import TIMEOUT
+from tests.support import executor_harness
+from tests.support.agent_transcript import Playbook, make_assignment
+from tests.support.inbox import TIMEOUT
 
 PARSE = "parse.deploy1"
 KEY = Key("shop", PARSE)

@@ -9,7 +9,7 @@ from agentd import __main__ as agentd
 from agentd.machine.deployment_status import describe
 from agentd.machine.machine import Machine
 from flowctl.model.states import Desired, WorkerStatus
-from tests.agent_transcript import Playbook, make_assignment
+from tests.support.agent_transcript import Playbook, make_assignment
 
 PARSE = "parse.deploy1"
 

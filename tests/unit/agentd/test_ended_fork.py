@@ -16,7 +16,7 @@ from agentd.supervisor import worker_processes
 from agentd.supervisor.preloaded_process import SpareWorker
 from agentd.supervisor.worker_processes import WorkerProcesses
 from flowctl.base.config.settings import load
-from tests.agent_transcript import make_assignment
+from tests.support.agent_transcript import make_assignment
 
 KEY, NAME = Key("shop", "parse.deploy1"), "h1.shop.parse.worker.1"
 

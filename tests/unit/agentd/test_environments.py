@@ -28,11 +28,11 @@ from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Processor, ProcessorSpec, Source, SourceKind
 from flowctl.model.states import DeploymentStatus, Desired, ProcessorStatus
-from tests.inbox import TIMEOUT
-from tests.needs import SERVERS, need_program
-from tests.projects import write
-from tests.repositories import Repository
-from tests.wheels import local_package, wheel
+from tests.support.inbox import TIMEOUT
+from tests.support.needs import SERVERS, need_program
+from tests.support.projects import write
+from tests.support.repositories import Repository
+from tests.support.wheels import local_package, wheel
 
 AT = datetime(2026, 1, 1, tzinfo=UTC)
 

@@ -24,8 +24,8 @@ from agentd.system import linux
 from agentd.worker.call.status_file import notify_agent
 from flowctl.errors import BuildFailed
 from flowctl.model.cluster.placement import Assignment
-from tests.agent_transcript import make_assignment
-from tests.inbox import TIMEOUT
+from tests.support.agent_transcript import make_assignment
+from tests.support.inbox import TIMEOUT
 
 KEY = Key("shop", "parse.deploy1")
 ORDER = BuildEnvironment(KEY, Version(1, 0), make_assignment())

@@ -20,8 +20,8 @@ import agentd
 from agentd.execution.frames import Kind, Reader, pack
 from agentd.execution.launch import PROGRAM
 from agentd.system import linux
-from tests.executors import BASE, Bench, printed_text, read_all, yields
-from tests.inbox import TIMEOUT
+from tests.support.inbox import TIMEOUT
+from tests.unit.executors import BASE, Bench, printed_text, read_all, yields
 
 # The file
 

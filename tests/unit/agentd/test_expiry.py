@@ -20,8 +20,8 @@ from flowctl.client.values import payload
 from flowctl.model.calls.messages import SendOptions
 from flowctl.model.networks.limits import Batch, PartitionLimit, QueueLimits
 from flowctl.recipe.load.parse import parse
-from tests import flows
-from tests.flows import NOW
+from tests.support import flows
+from tests.support.flows import NOW
 
 app = App("expiry")
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.needs import need
+from tests.support.needs import need
 
 USER = "import os; os.geteuid = lambda: 1000; "
 """Whoever runs this test, it is about agents without root."""

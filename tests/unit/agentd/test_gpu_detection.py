@@ -12,8 +12,8 @@ import pytest
 from agentd.host import gpu_detection
 from agentd.host.gpu_assignments import Gpu
 from agentd.host.gpu_detection import GpuDetection, detect
-from tests.gpus import nvidia_smi
-from tests.inbox import TIMEOUT
+from tests.support.gpus import nvidia_smi
+from tests.support.inbox import TIMEOUT
 
 TWO = (Gpu(id="GPU-a", visible="0"), Gpu(id="GPU-b", visible="1"))
 

@@ -12,7 +12,7 @@ import pytest
 from agentd.daemon import DaemonStatus
 from agentd.health import health_of, serve
 from flowctl.errors import Misconfigured
-from tests.inbox import TIMEOUT
+from tests.support.inbox import TIMEOUT
 
 VIEW = DaemonStatus(100.0, "1 worker running, concurrency 2", "", 0, {"running": 1}, 3)
 

@@ -8,8 +8,8 @@ from agentd.host import host_extensions
 from agentd.host.host_extensions import HostExtensions, with_facts, with_result
 from flowctl.extensions.kinds import CHECK, FACTS
 from flowctl.model.cluster.extensions import HostExtension
-from tests.cluster import until
-from tests.extension_packages import install
+from tests.support.cluster import until
+from tests.support.extension_packages import install
 
 CODE = """
 import pathlib

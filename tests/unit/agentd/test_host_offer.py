@@ -14,8 +14,8 @@ from agentd.host import gpu_assignments, host_offer, resources
 from agentd.host.gpu_assignments import Gpu
 from agentd.host.host_offer import HostOffer, parse_gpus, parse_memory
 from flowctl.model.networks.reservations import Offer
-from tests.gpus import nvidia_smi
-from tests.inbox import until
+from tests.support.gpus import nvidia_smi
+from tests.support.inbox import until
 
 GIB = 2**30
 

@@ -10,8 +10,8 @@ from agentd.machine.idle_deployments import WAKING, fingerprint, spare_interpret
 from agentd.machine.inputs import IdleRecovered, Key, MessageArrived
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
-from tests.agent_transcript import SITE, Playbook, make_assignment
-from tests.flows import plug, socket
+from tests.support.agent_transcript import SITE, Playbook, make_assignment
+from tests.support.flows import plug, socket
 
 PARSE = "parse.deploy1"
 KEY = Key("shop", PARSE)

@@ -8,7 +8,7 @@ import pytest
 
 from agentd.provisioning.index_settings import IndexSettings
 from flowctl.errors import BuildFailed
-from tests.projects import write
+from tests.support.projects import write
 
 
 def settings(home: Path, pip: str = "", uv: str = "", **variables: str) -> IndexSettings:

@@ -13,8 +13,8 @@ import pytest
 
 from agentd.execution.frames import Kind
 from flowctl.features.monitoring.jobs.otlp import span_of
-from tests.executors import Bench, printed_text
-from tests.inbox import TIMEOUT
+from tests.support.inbox import TIMEOUT
+from tests.unit.executors import Bench, printed_text
 
 HEAD = "import asyncio, logging, os\nfrom flowctl import App, Retry\napp = App('shop')\n"
 PLACE = {"network": "shop", "processor": "tasks", "home": "shop", "prefix": ""}

@@ -21,9 +21,9 @@ from flowctl.errors import BuildFailed
 from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.services.sources.git_code import Repository as PlannedRepository
 from flowctl.services.sources.project_files import read_project
-from tests.needs import SERVERS, need_program
-from tests.projects import write
 from tests.servers.authority import Authority
+from tests.support.needs import SERVERS, need_program
+from tests.support.projects import write
 from tests.unit.agentd.test_sources import Repository, fetch
 
 CONTENT = b"ann\nbob\n"

@@ -10,7 +10,7 @@ from agentd.machine.inputs import Built, Key, Tick, Version
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
-from tests.agent_transcript import SITE, Playbook, make_assignment
+from tests.support.agent_transcript import SITE, Playbook, make_assignment
 
 PARSE = "parse.deploy1"
 WORKER = "h1.shop.parse.worker.1"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from agentd.machine.machine import Machine
 from flowctl.model.states import Desired, WorkerStatus
-from tests.agent_transcript import Playbook, make_assignment
+from tests.support.agent_transcript import Playbook, make_assignment
 
 
 def build_all(play: Playbook, count: int) -> list[str]:

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from flowctl.model.states import WorkerStatus
-from tests.agent_transcript import SITE, Playbook, make_assignment
+from tests.support.agent_transcript import SITE, Playbook, make_assignment
 
 PARSE = "parse.deploy1"
 

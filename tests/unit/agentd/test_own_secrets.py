@@ -8,8 +8,8 @@ from msgspec import structs
 from agentd.execution.own_secrets import secrets_in_files
 from agentd.worker.executors.executor_setup import mask_of
 from flowctl.model.networks.source import Source, SourceKind
-from tests.agent_transcript import make_assignment
-from tests.projects import write
+from tests.support.agent_transcript import make_assignment
+from tests.support.projects import write
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ import pytest
 
 from agentd.worker.intake.priorities import RECOUNT_AFTER, Backlogs
 from flowctl import App, CallFailed, LocalFlow
-from tests import flows
+from tests.support import flows
 
 HIGH, NORMAL, LOW = (flows.item(replace(flows.route(), rank=rank)) for rank in range(3))
 app = App("urgency")

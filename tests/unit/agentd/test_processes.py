@@ -12,7 +12,7 @@ import pytest
 from agentd.host import processes
 from agentd.host.processes import Identity
 from agentd.system import linux
-from tests.inbox import TIMEOUT, until
+from tests.support.inbox import TIMEOUT, until
 
 SLEEP = [sys.executable, "-S", "-c", "import time; print('up', flush=True); time.sleep(100)"]
 

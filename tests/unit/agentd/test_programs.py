@@ -13,8 +13,8 @@ import pytest
 
 from agentd.execution.frames import Frame, Kind, pack
 from agentd.system import linux
-from tests.executors import Bench, printed_text
-from tests.inbox import TIMEOUT
+from tests.support.inbox import TIMEOUT
+from tests.unit.executors import Bench, printed_text
 
 ECHO = """
 import json, sys

@@ -14,7 +14,7 @@ from agentd.provisioning.local_packages import write_metadata
 from agentd.provisioning.packages import CodePackages, Packages
 from agentd.provisioning.sources import Code
 from flowctl.model.networks.source import Source, SourceKind
-from tests.projects import write
+from tests.support.projects import write
 
 
 def packages(cache: Path, files: dict[str, str]) -> Packages:

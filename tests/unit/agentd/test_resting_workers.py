@@ -26,8 +26,8 @@ from flowctl.model.ids import RunId
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.states import DeploymentStatus
 from flowctl.services.control import Control
-from tests import stores
-from tests.agent_transcript import make_assignment
+from tests.support import stores
+from tests.support.agent_transcript import make_assignment
 
 PARSE, STORE = make_assignment("parse"), make_assignment("store")
 BOTH = AssignmentsRead((PARSE, STORE))

@@ -15,8 +15,8 @@ from flowctl.base.clock import SystemClock
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.services.sources.git_code import remote_commits
-from tests.needs import SERVERS, need_program
 from tests.servers.ports import free_port
+from tests.support.needs import SERVERS, need_program
 
 
 class Repository:

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.executors import printed_text
+from tests.unit.executors import printed_text
 
 SEES = """
 import decimal, io, locale, os, signal, socket, sys, tempfile, time

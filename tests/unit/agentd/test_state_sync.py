@@ -28,8 +28,8 @@ from flowctl.errors import FlowError, NotFound, SchemaMismatch, StateUnavailable
 from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.cluster.requests import FOR_AGENTS
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
-from tests.agent_transcript import make_assignment
-from tests.fleets import agent
+from tests.support.agent_transcript import make_assignment
+from tests.support.fleets import agent
 
 KEY = Key("shop", "parse.deploy1")
 BEAT = WorkerBeat(

@@ -14,7 +14,7 @@ from agentd.provisioning.sources import Code, fetch_code
 from flowctl.base.clock import SystemClock
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.flow import Source, SourceKind
-from tests.needs import SERVERS, need_program
+from tests.support.needs import SERVERS, need_program
 
 
 class Repositories:

@@ -17,7 +17,7 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.editing import copies
 from flowctl.services.local import private_instances
 from flowctl.services.networks import renaming
-from tests.projects import write
+from tests.support.projects import write
 from tests.unit.agentd.test_environments import Later
 from tests.unit.services.test_service_projects import TASKS, apply, built
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agentd.execution.frames import Kind
-from tests.executors import yields
+from tests.unit.executors import yields
 
 APP = """
 from __future__ import annotations

@@ -14,7 +14,7 @@ from flowctl.errors import CallFailed, InvalidInput
 from flowctl.model.networks.flow import Argument, Socket, SocketSpec, Task
 from flowctl.recipe.syntax.times import moment
 from flowctl.services.calls.http_bodies import UnsupportedType
-from tests.stores import NOON
+from tests.support.stores import NOON
 
 SOCKET = Socket(
     id="a", name="price.total", receipt="", created_at=NOON, updated_at=NOON, network="shop",

@@ -8,7 +8,7 @@ from typing import Any
 
 from flowctl.api.openapi import document
 from flowctl.model.networks.flow import Socket, SocketSpec
-from tests.stores import NOON
+from tests.support.stores import NOON
 
 
 def socket(address: str, age: int = 0, network: str = "shop") -> Socket:

@@ -15,7 +15,7 @@ from flowctl.model.cluster.access import Role
 from flowctl.model.ids import new_id
 from flowctl.services.access import tokens
 from flowctl.services.calls.known_access import KnownAccess
-from tests.scoped_app import PLANS, entry, review, work
+from tests.apps.scoped_app import PLANS, entry, review, work
 
 
 @pytest.fixture

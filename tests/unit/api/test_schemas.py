@@ -11,7 +11,7 @@ from msgspec import structs
 from flowctl.api.openapi import document, requires_body, takes_text
 from flowctl.model.networks.flow import Argument, Socket, SocketSpec, Task
 from flowctl.recipe.syntax.functions import functions
-from tests.stores import NOON
+from tests.support.stores import NOON
 
 SOCKET = Socket(
     id="a", name="price.total", receipt="", created_at=NOON, updated_at=NOON, network="shop",

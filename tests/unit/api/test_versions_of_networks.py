@@ -12,7 +12,7 @@ from flowctl.client.session import ClientSession
 from flowctl.errors import NotFound
 from flowctl.services.control import Control
 from flowctl.services.networks import recipe_reading, recipes
-from tests.stores import shop
+from tests.support.stores import shop
 
 
 def get(control: Control, name: str) -> dict[str, Any]:

@@ -15,8 +15,8 @@ from flowctl.cli.app import COMMANDS
 from flowctl.cli.frame.typer_internals import CommandLineError, error_message
 from flowctl.errors import InvalidInput
 from flowctl.output.render.basics.kinds import address
-from tests import advice
-from tests.command import ROOT
+from tests.support import advice
+from tests.support.command import ROOT
 
 COMPUTED = "987"
 """Stands for a part of an f-string, and for a placeholder such as NAME."""

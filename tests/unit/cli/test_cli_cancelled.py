@@ -8,8 +8,8 @@ import pytest
 
 from flowctl.base.config.settings import load
 from flowctl.services.control import open_control
-from tests import stores
-from tests.command import Command
+from tests.support import stores
+from tests.support.command import Command
 
 RECIPE = """
 version: 1

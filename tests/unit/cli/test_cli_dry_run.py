@@ -21,9 +21,9 @@ from flowctl.services.editing import library
 from flowctl.services.maintenance import database
 from flowctl.services.networks import recipes, sockets
 from flowctl.services.queues import queues, trash
-from tests import stores
-from tests.command import Command
-from tests.screen import home, shop
+from tests.support import stores
+from tests.support.command import Command
+from tests.support.screen import home, shop
 
 EXAMPLES: dict[str, list[list[str]]] = {
     "restore": [["shop@1", "-y"]],

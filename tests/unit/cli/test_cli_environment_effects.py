@@ -16,10 +16,10 @@ from flowctl.base.config.settings import load
 from flowctl.cli.frame.effects import EFFECTS, Changes, Network
 from flowctl.model.cluster.reports import Sample
 from flowctl.services.control import open_control
-from tests import stores
 from tests.options import cases, sample
 from tests.options.laws import Line
 from tests.options.trials import NOW, Outcome, Trials, open_trials
+from tests.support import stores
 
 COPY = "shop--pr-1"
 SWITCH = "--environment pr-1"

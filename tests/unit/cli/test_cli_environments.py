@@ -24,8 +24,8 @@ from flowctl.errors import Conflict, Misconfigured, NotFound, Refused
 from flowctl.services.calls.known_access import KnownAccess
 from flowctl.services.control import open_control
 from flowctl.services.networks import environment_removal
-from tests import stores
 from tests.options.trials import Trials, open_trials
+from tests.support import stores
 
 SHOP = """
 network: shop

@@ -13,7 +13,7 @@ import typer
 from flowctl.cli.app import COMMANDS
 from flowctl.cli.frame.lazy import load
 from flowctl.cli.frame.typer_internals import CommandLineError
-from tests import advice
+from tests.support import advice
 
 
 def commands(command: Any, path: str) -> Iterator[tuple[str, Any]]:

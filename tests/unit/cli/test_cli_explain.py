@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 
 from flowctl.output.render.basics.kinds import KINDS
-from tests.command import Command
+from tests.support.command import Command
 
 
 def test_every_kind_has_synonyms_and_a_meaning(tmp_path: Path) -> None:

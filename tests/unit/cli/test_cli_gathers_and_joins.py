@@ -21,8 +21,8 @@ from flowctl.output.render.calls import paths
 from flowctl.output.render.calls.found_runs import found_runs
 from flowctl.services.control import Control, open_control
 from flowctl.services.runs import found_runs as search
-from tests.command import Command
-from tests.stores import NOON, finished_commit, outgoing
+from tests.support.command import Command
+from tests.support.stores import NOON, finished_commit, outgoing
 
 RECIPE = """
 network: shop

@@ -11,8 +11,8 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import AgentStatus, CallStatus
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
-from tests import stores
-from tests.command import Command
+from tests.support import stores
+from tests.support.command import Command
 
 ENDED = "a" * 32
 

@@ -8,8 +8,8 @@ import pytest
 
 from flowctl import App, LocalFlow
 from flowctl.services.records import input_search
-from tests.advice import run_command
-from tests.billing_app import charge, flow, notify
+from tests.apps.billing_app import charge, flow, notify
+from tests.support.advice import run_command
 
 __all__ = ["flow"]
 hiding = App("hiding")

@@ -17,8 +17,8 @@ from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import sockets
-from tests.command import TIMEOUT, Command
-from tests.stores import apply, finished_commit, migrate, shop
+from tests.support.command import TIMEOUT, Command
+from tests.support.stores import apply, finished_commit, migrate, shop
 
 COUNT = 1203
 

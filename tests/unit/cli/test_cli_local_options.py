@@ -13,8 +13,8 @@ from flowctl.base import exit_codes
 from flowctl.base.config.settings import load
 from flowctl.cli.commands import ui
 from flowctl.services.local import demo
-from tests import stores
 from tests.options.trials import Trials, open_trials
+from tests.support import stores
 
 RECIPE = """
 network: shop

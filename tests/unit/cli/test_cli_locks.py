@@ -10,8 +10,8 @@ import pytest
 
 from flowctl.model.cluster.journal import Author
 from flowctl.services.cluster import locks
-from tests.command import Command
-from tests.screen import home, shop
+from tests.support.command import Command
+from tests.support.screen import home, shop
 
 
 @pytest.fixture

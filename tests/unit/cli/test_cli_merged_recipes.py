@@ -15,9 +15,9 @@ import pytest
 
 from flowctl import Flow, LocalFlow
 from flowctl.services.local.fresh_recipes import RecipeReader, Refinement
-from tests import warm_cli
 from tests.acceptance.test_django_tasks import programs_of
-from tests.projects import write
+from tests.support import warm_cli
+from tests.support.projects import write
 
 Run = Callable[..., Any]
 FILES = {

@@ -16,8 +16,8 @@ from flowctl.services.calls import calls
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.records.call_changes import KEYS_END
-from tests import stores
-from tests.command import Command
+from tests.support import stores
+from tests.support.command import Command
 
 CODE = Source(kind=SourceKind.CODE, code="def save(x): return x")
 

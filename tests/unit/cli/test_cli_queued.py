@@ -8,7 +8,7 @@ from uuid import UUID
 import pytest
 
 from flowctl.model.ids import new_id
-from tests.command import Command
+from tests.support.command import Command
 
 RECIPE = """
 version: 1

@@ -10,7 +10,7 @@ import pytest
 from flowctl.base.config.settings import load
 from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.control import open_control
-from tests.command import Command
+from tests.support.command import Command
 
 RECIPE = """
 network: shop

@@ -14,8 +14,8 @@ from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, new_id
 from flowctl.services.calls import calls, run_states
-from tests.advice import mentions, run_command
-from tests.scoped_app import BROKEN, PLANS, calls_at, entry, flow, inner, review, scatter, work
+from tests.apps.scoped_app import BROKEN, PLANS, calls_at, entry, flow, inner, review, scatter, work
+from tests.support.advice import mentions, run_command
 
 __all__ = ["flow"]
 pytestmark = pytest.mark.parametrize("state_url", ["sqlite"], indirect=True)

@@ -14,8 +14,8 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.states import CallStatus
 from flowctl.services.control import open_control
 from flowctl.services.queues import queues
-from tests import approvals, stores
-from tests.command import Command
+from tests.support import approvals, stores
+from tests.support.command import Command
 
 RECIPE = "{network: shop, processors: {review: {type: approval, sockets: {order: {}}}}}"
 RUN = "1" * 32

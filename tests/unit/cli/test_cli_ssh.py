@@ -21,7 +21,7 @@ from flowctl.model.networks.secret import EnvFile
 from flowctl.services.control import without_cluster
 from flowctl.services.local import private_instances
 from flowctl.services.sources import env_files, project_code
-from tests.command import Command
+from tests.support.command import Command
 
 ADDRESS = "deploy@127.0.0.1:1"
 

@@ -12,7 +12,7 @@ from flowctl.cli.frame.session import Session
 from flowctl.errors import Refused
 from flowctl.services.calls import failed_calls, retry_checks, retrying
 from flowctl.services.runs import tagged_cancellations
-from tests.advice import run_command
+from tests.support.advice import run_command
 
 app = App("billing")
 TENANTS = ["a", "b", "c"]

@@ -14,8 +14,8 @@ from flowctl.cli.commands.events import event_lines
 from flowctl.model.cluster.journal import Author
 from flowctl.services.cluster import locks
 from flowctl.services.records import stream
-from tests.command import Command
-from tests.screen import home
+from tests.support.command import Command
+from tests.support.screen import home
 
 _OF_RECIPES = re.compile(r"\b(network|socket|plug)s?\b", re.IGNORECASE)
 

@@ -21,9 +21,9 @@ from flowctl.model.calls.values import BYTES, Value
 from flowctl.model.states import CallStatus
 from flowctl.services.control import open_control
 from flowctl.services.local.reproductions import source
-from tests.command import Command
-from tests.projects import write
-from tests.stores import NOON, finished_commit
+from tests.support.command import Command
+from tests.support.projects import write
+from tests.support.stores import NOON, finished_commit
 
 RECIPE = """
 network: shop

@@ -13,8 +13,7 @@ from flowctl import LocalFlow, parallel
 from flowctl.errors import Refused
 from flowctl.services.calls import failed_calls
 from flowctl.services.runs import found_runs, removed_failures, tagged_cancellations
-from tests.advice import run_command
-from tests.billing_app import (
+from tests.apps.billing_app import (
     BROKEN,
     DONE,
     PLANS,
@@ -30,6 +29,7 @@ from tests.billing_app import (
     summarize,
     undo,
 )
+from tests.support.advice import run_command
 
 __all__ = ["flow"]
 on_sqlite = pytest.mark.parametrize("state_url", ["sqlite"], indirect=True)

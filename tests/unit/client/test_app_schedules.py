@@ -10,7 +10,7 @@ import pytest
 from flowctl import LocalFlow
 from flowctl.errors import CallFailed, InvalidInput
 from flowctl.services.records import tags as run_tags
-from tests.projects import write
+from tests.support.projects import write
 
 SOURCE = """
 from datetime import date

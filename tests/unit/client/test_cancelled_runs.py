@@ -15,8 +15,7 @@ from flowctl.services.calls import cancellations, failed_calls, run_states
 from flowctl.services.cluster import locks
 from flowctl.services.queues import queues
 from flowctl.services.runs import run_cancellations, tagged_cancellations
-from tests.cancellation_keys import stored_keys
-from tests.scoped_app import (
+from tests.apps.scoped_app import (
     BROKEN,
     PLANS,
     RAN,
@@ -32,6 +31,7 @@ from tests.scoped_app import (
     waiting,
     work,
 )
+from tests.support.cancellation_keys import stored_keys
 
 __all__ = ["flow"]
 pytestmark = pytest.mark.parametrize("state_url", ["sqlite"], indirect=True)

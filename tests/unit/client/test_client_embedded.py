@@ -17,7 +17,7 @@ from flowctl.client import Flow, streams
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import RunId
 from flowctl.services.access import tokens
-from tests.stores import finished_commit, migrate_home
+from tests.support.stores import finished_commit, migrate_home
 
 CODE = "source: {code: 'def f(n): return n'}"
 TAX = f"""\

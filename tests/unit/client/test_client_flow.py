@@ -28,8 +28,8 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
-from tests.inbox import TIMEOUT
-from tests.stores import call, finished_commit, migrate_home
+from tests.support.inbox import TIMEOUT
+from tests.support.stores import call, finished_commit, migrate_home
 
 RECIPE = """\
 version: 1

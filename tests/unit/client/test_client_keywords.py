@@ -13,7 +13,7 @@ from flowctl import Flow
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.flow import Task
 from flowctl.recipe.syntax.functions import functions
-from tests.stores import migrate_home
+from tests.support.stores import migrate_home
 
 CODE = """
 def read(bucket, key): ...

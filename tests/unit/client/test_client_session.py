@@ -14,7 +14,7 @@ from flowctl.model.networks.flow import Socket, Task
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.state.store import open_store
-from tests.stores import apply, processor, shop
+from tests.support.stores import apply, processor, shop
 
 
 def test_a_socket_is_looked_up_again_only_after_a_change(

@@ -12,7 +12,7 @@ from flowctl.client.values import delay_seconds, timeout_seconds
 from flowctl.errors import InvalidInput, TimedOut
 from flowctl.services.control import Control
 from flowctl.services.networks import python_flows
-from tests import stores
+from tests.support import stores
 
 
 def test_a_delay_may_be_a_timedelta_or_a_time_in_any_zone() -> None:

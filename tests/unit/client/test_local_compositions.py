@@ -36,7 +36,7 @@ from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.records import retention
 from flowctl.services.runs import removed_failures
 from flowctl.state.calls import canvas_ends
-from tests.composing_app import SOURCE
+from tests.apps.composing_app import SOURCE
 
 
 @pytest.fixture

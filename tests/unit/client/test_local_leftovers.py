@@ -11,7 +11,7 @@ from flowctl import LocalFlow
 from flowctl.model.ids import CallId
 from flowctl.services.calls import cancellations
 from flowctl.services.records import retention
-from tests.composing_app import SOURCE
+from tests.apps.composing_app import SOURCE
 from tests.simulation.histories import AdministeredBroker
 
 GUARDED = """

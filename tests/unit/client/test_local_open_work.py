@@ -21,8 +21,8 @@ from flowctl.services.networks import undo
 from flowctl.services.queues import queues
 from flowctl.services.records import retention
 from flowctl.services.runs import removed_failures
-from tests import stores
 from tests.simulation.histories import AdministeredBroker
+from tests.support import stores
 from tests.unit.client.local_recipes import failure_types, waiting, write
 
 CODE = """

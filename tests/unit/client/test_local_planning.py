@@ -11,7 +11,7 @@ import pytest
 from flowctl import Flow, LocalFlow
 from flowctl.errors import Refused
 from flowctl.services.networks import recipes
-from tests.projects import write
+from tests.support.projects import write
 from tests.unit.client.local_recipes import read
 
 APP = """

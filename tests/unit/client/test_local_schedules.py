@@ -8,7 +8,7 @@ import pytest
 
 from flowctl import LocalFlow
 from flowctl.errors import InvalidInput, NotFound
-from tests.projects import write
+from tests.support.projects import write
 
 SOURCE = """
 from flowctl import App

@@ -6,7 +6,7 @@ import peewee
 import pytest
 
 from flowctl import LocalFlow
-from tests.projects import write
+from tests.support.projects import write
 
 RECIPE = """
 network: clock

@@ -7,7 +7,7 @@ import sys
 import pytest
 
 from flowctl import LocalFlow
-from tests.pages import order_flow
+from tests.support.pages import order_flow
 
 
 @pytest.fixture

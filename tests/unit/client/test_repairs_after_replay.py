@@ -6,8 +6,7 @@ from flowctl import parallel
 from flowctl.services.calls import failed_calls
 from flowctl.tui.core.targets import Target
 from flowctl.tui.views import calls, errors
-from tests.advice import run_command
-from tests.billing_app import (
+from tests.apps.billing_app import (
     BROKEN,
     DONE,
     PLANS,
@@ -19,6 +18,7 @@ from tests.billing_app import (
     run_plan,
     undo,
 )
+from tests.support.advice import run_command
 
 __all__ = ["flow"]
 pytestmark = pytest.mark.parametrize("state_url", ["sqlite"], indirect=True)

@@ -18,9 +18,9 @@ from flowctl.model.cluster.access import Role
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls
 from flowctl.services.records import repeated_keys, send_warnings
-from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
-from tests.stores import finished_commit, migrate_home
+from tests.support.accounts import OWNER, Team
+from tests.support.stores import finished_commit, migrate_home
 
 RECIPE = """
 network: shop

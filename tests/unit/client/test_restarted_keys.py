@@ -16,8 +16,7 @@ from flowctl.services.calls import failed_calls, repeat_events, repeating, repla
 from flowctl.services.queues import backlog
 from flowctl.services.records import call_changes
 from flowctl.state.store import open_store
-from tests.advice import run_command
-from tests.billing_app import (
+from tests.apps.billing_app import (
     BROKEN,
     DONE,
     PLANS,
@@ -32,6 +31,7 @@ from tests.billing_app import (
     repair,
     run_plan,
 )
+from tests.support.advice import run_command
 
 __all__ = ["flow"]
 on_sqlite = pytest.mark.parametrize("state_url", ["sqlite"], indirect=True)

@@ -12,8 +12,7 @@ from flowctl import DeletedCalls, LocalFlow
 from flowctl.errors import InvalidInput
 from flowctl.services.queues import queues
 from flowctl.services.values import collection
-from tests.advice import run_command
-from tests.billing_app import (
+from tests.apps.billing_app import (
     BROKEN,
     PLANS,
     app,
@@ -25,6 +24,7 @@ from tests.billing_app import (
     run_plan,
     summarize,
 )
+from tests.support.advice import run_command
 
 __all__ = ["flow"]
 on_sqlite = pytest.mark.parametrize("state_url", ["sqlite"], indirect=True)

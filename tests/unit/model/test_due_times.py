@@ -10,7 +10,7 @@ import pytest
 from flowctl.errors import Malformed
 from flowctl.model.calls.due_times import seconds_left
 from flowctl.model.networks.waits import Delay
-from tests.stores import message
+from tests.support.stores import message
 
 NOW = datetime(2027, 1, 31, 5, tzinfo=UTC)
 

@@ -14,7 +14,7 @@ from flowctl.model.calls.messages import Message, SendOptions
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.state.db.fields import encode
-from tests.attributes import FULL_MESSAGE, FULL_OPTIONS
+from tests.support.attributes import FULL_MESSAGE, FULL_OPTIONS
 
 ROOT = Path(__file__).parents[3]
 VALUE = Value(b"text", "text/plain")

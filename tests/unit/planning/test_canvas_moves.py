@@ -24,7 +24,7 @@ from flowctl.planning.canvas import (
     enter,
     fail_child,
 )
-from tests.canvases import BAD, funnel, parallel, pipeline, segment, step
+from tests.support.canvases import BAD, funnel, parallel, pipeline, segment, step
 
 ONE = Value(b"1")
 

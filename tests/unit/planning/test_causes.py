@@ -15,7 +15,7 @@ from flowctl.model.calls.values import BYTES, Value
 from flowctl.planning.causes.explaining import CauseReport, compare
 from flowctl.planning.causes.search import CauseSearch
 from flowctl.planning.causes.sentences import conditions_text
-from tests.planted_causes import PLANTED, compared, sampled, subjects, trial
+from tests.support.planted_causes import PLANTED, compared, sampled, subjects, trial
 
 
 def explained(values: Iterable[object], fails: Callable[..., object]) -> CauseReport:

@@ -6,7 +6,7 @@ from flowctl.model.cluster.fleet import Resources
 from flowctl.model.networks.container import Container
 from flowctl.planning.free_capacity import FreeCapacity
 from flowctl.planning.shortage import why_unplaced
-from tests import fleets
+from tests.support import fleets
 
 SPEC = fleets.processor(container=Container(image="python:3")).spec
 READY = Resources(container_engine="podman")

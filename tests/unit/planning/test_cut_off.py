@@ -5,7 +5,7 @@ from flowctl.model.cluster.fleet import Resources
 from flowctl.model.cluster.placement import Create, Retire
 from flowctl.model.states import DeploymentStatus, WorkerStatus
 from flowctl.planning.cut_off import plan_around, stalled_agents, unhealthy_agents
-from tests.fleets import agent, apply_steps, deployment, fleet, processor, worker
+from tests.support.fleets import agent, apply_steps, deployment, fleet, processor, worker
 
 FULL = Resources(disk_total=10**9, disk_free=4096)
 

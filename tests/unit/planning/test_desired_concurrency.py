@@ -1,7 +1,7 @@
 from flowctl.model.networks.limits import Scale
 from flowctl.model.states import Desired
 from flowctl.planning.desired_concurrency import clamp_concurrency, is_eligible, target_concurrency
-from tests.fleets import agent, processor
+from tests.support.fleets import agent, processor
 
 
 def test_desired_concurrency_follows_request_and_bounds():

@@ -1,6 +1,6 @@
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.planning.free_capacity import FreeCapacity
-from tests.fleets import agent, deployment, processor
+from tests.support.fleets import agent, deployment, processor
 
 
 def test_free_slots_are_the_unassigned_ones():

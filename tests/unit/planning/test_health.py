@@ -7,7 +7,7 @@ from flowctl.model.states import (
     WorkerStatus,
 )
 from flowctl.planning.health import health
-from tests.fleets import deployment, processor, worker
+from tests.support.fleets import deployment, processor, worker
 
 BUILDING = {"status": DeploymentStatus.BUILDING}
 PAUSED = {"status": DeploymentStatus.PAUSED}

@@ -4,7 +4,7 @@ import pytest
 
 from flowctl.model.states import AgentStatus
 from flowctl.planning.liveness import LastBeat, judge, record_beats
-from tests.fleets import START, agent
+from tests.support.fleets import START, agent
 
 LIMITS = {"suspect_after": 10, "lost_after": 30}
 

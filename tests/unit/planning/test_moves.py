@@ -11,8 +11,8 @@ from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.model.networks.limits import Scale
 from flowctl.model.states import AgentStatus, Desired, ProcessorStatus
 from flowctl.planning.health import health
-from tests.fleets import SOURCE, agent, deployment, processor
-from tests.moving_fleet import MovingFleet
+from tests.support.fleets import SOURCE, agent, deployment, processor
+from tests.support.moving_fleet import MovingFleet
 
 
 def crowded(count=2, concurrency=1, *, slots=16, **options):

@@ -4,7 +4,7 @@ from flowctl.model.cluster.placement import Create, Resize, Retire
 from flowctl.model.networks.limits import Scale
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired
 from flowctl.planning.placement import plan
-from tests.fleets import agent, apply_steps, deployment, fleet, processor
+from tests.support.fleets import agent, apply_steps, deployment, fleet, processor
 
 
 def brief(steps):

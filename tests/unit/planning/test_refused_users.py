@@ -14,7 +14,7 @@ from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.planning.placement import plan
-from tests.fleets import agent, fleet, processor
+from tests.support.fleets import agent, fleet, processor
 
 STRICT = TaskUsers(allowed=("orders",), is_required=True, of_agent="flowctl")
 

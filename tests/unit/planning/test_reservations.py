@@ -11,8 +11,8 @@ from flowctl.model.cluster.placement import Create, Resize, Retire
 from flowctl.model.networks.reservations import Offer, Reservation
 from flowctl.model.states import Desired
 from flowctl.planning.placement import plan
-from tests import fleets
-from tests.fleets import apply_steps, deployment, fleet, processor
+from tests.support import fleets
+from tests.support.fleets import apply_steps, deployment, fleet, processor
 
 GIB = 2**30
 

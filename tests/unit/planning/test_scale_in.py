@@ -3,7 +3,7 @@ from msgspec.structs import replace
 
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.planning.placement import plan, shrink
-from tests.fleets import agent, deployment, fleet, processor, worker
+from tests.support.fleets import agent, deployment, fleet, processor, worker
 
 
 @pytest.mark.parametrize(

@@ -14,8 +14,8 @@ from flowctl.model.networks.limits import Scale
 from flowctl.model.networks.reservations import Offer, Reservation
 from flowctl.planning.autoscale import autoscale
 from flowctl.planning.placement import plan
-from tests import fleets
-from tests.fleets import apply_steps, deployment, fleet
+from tests.support import fleets
+from tests.support.fleets import apply_steps, deployment, fleet
 
 
 def agent(name: str, slots: int, gpus: int = 0) -> Agent:

@@ -14,8 +14,8 @@ from flowctl.model.calls.values import MAX_SENT
 from flowctl.model.networks.flow import PlugKind
 from flowctl.model.networks.waits import Join
 from flowctl.planning.unrun_calls import Destination, UnrunCall, outcome, timed_out
-from tests.flows import NET, NOW, plug
-from tests.stores import message
+from tests.support.flows import NET, NOW, plug
+from tests.support.stores import message
 
 TEXT = "x" * 100_000
 

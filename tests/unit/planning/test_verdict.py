@@ -15,7 +15,7 @@ from flowctl.model.calls.call_events import Attempt
 from flowctl.model.cluster.evidence import Evidence, evidence_of
 from flowctl.planning.comparisons import observe, observe_new_socket
 from flowctl.planning.verdict import Action, RunningCall, decide
-from tests.releases import START, Code, Version, attempt, release, traffic
+from tests.support.releases import START, Code, Version, attempt, release, traffic
 
 SOUND = Code(failures=0)
 

@@ -7,7 +7,7 @@ from itertools import product
 import pytest
 
 from flowctl.planning.verdict import Action
-from tests.generated_runs import FETCH, SHAPES, UNREPORTED, Fault, Release
+from tests.unit.generated_runs import FETCH, SHAPES, UNREPORTED, Fault, Release
 
 SOUND = Fault(0)
 FAILURES = ("fails", "is caught", "is retried", "is retried for an hour")

@@ -2,7 +2,7 @@ import pytest
 
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.planning.placement import plan
-from tests.fleets import agent, deployment, fleet, processor
+from tests.support.fleets import agent, deployment, fleet, processor
 
 LOST = {"status": AgentStatus.LOST}
 

@@ -5,7 +5,7 @@ from importlib.machinery import PathFinder
 from types import SimpleNamespace
 
 from flowctl.portable.applications import discovery
-from tests.projects import write
+from tests.support.projects import write
 
 
 def test_a_library_counts_before_a_task_has_imported_it(tmp_path, monkeypatch):

@@ -19,7 +19,7 @@ from flowctl.recipe.editing.draft_edits import (
     with_new_name,
     with_processor,
 )
-from tests.stores import processor, shop
+from tests.support.stores import processor, shop
 
 
 def with_concurrency(spec: NetworkSpec, name: str, concurrency: int) -> NetworkSpec:

@@ -12,7 +12,7 @@ from flowctl.recipe.editing import draft as drafted
 from flowctl.recipe.editing.draft import Draft
 from flowctl.recipe.editing.draft_edits import renamed_live, with_processor
 from flowctl.services.networks.network_edits import with_parts, without_plug, without_processor
-from tests.stores import processor, shop
+from tests.support.stores import processor, shop
 
 NEW_PLUG = PlugSpec(source="tax.add", target="store.save")
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.limits import Scale
 from flowctl.recipe.editing import draft as drafted
-from tests.stores import processor, shop
+from tests.support.stores import processor, shop
 
 
 def network(scale: Scale | None, concurrency: int) -> NetworkSpec:

@@ -14,7 +14,7 @@ from flowctl.model.networks.reservations import Reservation
 from flowctl.recipe.changes.diff import diff
 from flowctl.recipe.load.dump import dump
 from flowctl.recipe.load.parse import parse
-from tests.fleets import SOURCE
+from tests.support.fleets import SOURCE
 
 GIB = 2**30
 TEXT = """

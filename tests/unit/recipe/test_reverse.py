@@ -10,7 +10,7 @@ import pytest
 from flowctl.model.cluster.journal import DesiredState
 from flowctl.recipe.changes import diff as module
 from flowctl.recipe.changes.diff import diff, differences, revert
-from tests.stores import processor, shop
+from tests.support.stores import processor, shop
 
 
 def desired_state(count: int, concurrency: int) -> DesiredState:

@@ -12,7 +12,7 @@ from flowctl.recipe.load.nodes import no_source
 from flowctl.services.control import Control
 from flowctl.state.networks import embedded_networks
 from schedulerd.fleet.copies import CopyUpdater
-from tests.stores import apply, processor, shop
+from tests.support.stores import apply, processor, shop
 
 BILLING = NetworkSpec(name="billing", processors=(processor("till", "charge"),))
 PAY = ProcessorSpec(name="pay", source=no_source("pay"), network="billing", concurrency=0)

@@ -21,7 +21,7 @@ from flowctl.services.queues import queues
 from flowctl.services.runs import run_cancellations
 from schedulerd.fleet.fleet_health import write_health
 from schedulerd.schedules.cron import LONGEST, Cron
-from tests import approvals, stores
+from tests.support import approvals, stores
 
 QUEUE, SOCKET = "shop.parse.tick", "shop/parse.tick"
 EXCLUSIVE = [Overlap.SKIP, Overlap.QUEUE_ONE]

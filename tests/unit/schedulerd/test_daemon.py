@@ -10,7 +10,7 @@ from flowctl.errors import BrokerUnavailable, Conflict, SchemaMismatch, StateUna
 from flowctl.services.control import open_control
 from schedulerd.daemon import Daemon
 from schedulerd.policy import Policy
-from tests.cluster import TIMEOUT, until
+from tests.support.cluster import TIMEOUT, until
 
 POLICY = Policy()
 

@@ -21,8 +21,8 @@ from schedulerd.fleet import extensions
 from schedulerd.fleet.autoscale import Autoscaler
 from schedulerd.fleet.planner import Planner
 from schedulerd.policy import Policy
-from tests.cluster import until
-from tests.extension_packages import install
+from tests.support.cluster import until
+from tests.support.extension_packages import install
 
 CODE = """
 import ctypes, os, pathlib, resource, sys

@@ -17,8 +17,8 @@ from flowctl.services.control import LazyBroker
 from schedulerd.fleet import fleet_health
 from schedulerd.fleet.planner import Planner
 from schedulerd.policy import Policy
-from tests import fleets
 from tests.servers.ports import free_port
+from tests.support import fleets
 
 POLICY = Policy(suspect_after=10, lost_after=30)
 

@@ -7,7 +7,7 @@ import pytest
 from schedulerd.daemon import Daemon
 from schedulerd.health import STALE, serve
 from schedulerd.policy import Policy
-from tests.inbox import TIMEOUT
+from tests.support.inbox import TIMEOUT
 
 
 @pytest.fixture

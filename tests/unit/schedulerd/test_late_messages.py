@@ -9,7 +9,7 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
 from schedulerd.queues.queues import LONGEST, SOON, QueueSync
-from tests.scheduler_fixtures import HandClock
+from tests.support.scheduler_fixtures import HandClock
 
 
 def send(control: Control, name: str, queue: str) -> None:

@@ -11,7 +11,7 @@ from schedulerd.election.lease import (
     may_be_free,
     observe,
 )
-from tests.fleets import START
+from tests.support.fleets import START
 
 HELD = HeldLease(term=4, renewed_at=100.0, until=109.0)
 LEASE = Lease(holder="other", term=3, expires_at=START + timedelta(seconds=10))

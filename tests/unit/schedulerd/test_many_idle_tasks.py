@@ -17,7 +17,7 @@ from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.leader.snapshot import SnapshotReader
 from schedulerd.queues.queues import QueueSync
-from tests.inbox import publish
+from tests.support.inbox import publish
 from tests.unit.schedulerd.test_queues import worker_beat
 
 pytestmark = pytest.mark.slow

@@ -12,7 +12,7 @@ from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.queues import queues
 from schedulerd.queues import outbox
 from schedulerd.queues.outbox import RESEND_AFTER, LeasedCalls, sweep
-from tests import stores
+from tests.support import stores
 
 QUEUE = "shop.parse.rows"
 

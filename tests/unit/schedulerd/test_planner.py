@@ -2,7 +2,7 @@ from flowctl.model.states import AgentStatus, ProcessorStatus
 from flowctl.planning.health import Health
 from flowctl.planning.placement import plan
 from schedulerd.fleet.planner import describe
-from tests.fleets import agent, fleet, processor
+from tests.support.fleets import agent, fleet, processor
 
 RUNNING = Health(status=ProcessorStatus.RUNNING, deployed=2, running=2)
 

@@ -14,7 +14,7 @@ from schedulerd.queues.queues import (
     restore_messages,
     unfinished_replacements,
 )
-from tests.cluster import until
+from tests.support.cluster import until
 
 OLD = QueueSpec(name="shop.parse.rows")
 NEW = QueueSpec(name="shop.parse.rows", max_length=100)

@@ -16,7 +16,7 @@ from flowctl.planning.placement import plan
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.queues import outdated_queues
 from schedulerd.queues.queues import LONGEST, RETRY_DELAY, SOON, QueueSync
-from tests.cluster import until
+from tests.support.cluster import until
 
 QUEUE = "shop.parse.rows"
 

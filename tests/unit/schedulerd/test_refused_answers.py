@@ -8,7 +8,7 @@ from flowctl.errors import SchemaMismatch
 from flowctl.model.cluster.requests import RequestKind
 from flowctl.services.control import Control
 from schedulerd.queues.queue_requests import QueueRequests
-from tests import stores
+from tests.support import stores
 
 
 def test_an_answer_that_cannot_be_stored_is_logged(

@@ -19,7 +19,7 @@ from flowctl.services.leader.snapshot import SnapshotReader
 from schedulerd.fleet import fleet_health
 from schedulerd.fleet.planner import Planner
 from schedulerd.policy import Policy
-from tests.inbox import publish
+from tests.support.inbox import publish
 from tests.unit.schedulerd.test_queues import worker_beat
 
 NAMES = ("parse", "store")

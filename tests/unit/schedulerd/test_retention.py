@@ -7,7 +7,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.records import retention
 from schedulerd.policy import Policy
 from schedulerd.retention import CautiousClock, retire
-from tests.stores import finished_commit
+from tests.support.stores import finished_commit
 
 
 def test_records_older_than_the_policy_are_deleted(control, clock):

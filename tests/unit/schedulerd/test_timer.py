@@ -11,8 +11,8 @@ from apscheduler.schedulers.background import BackgroundScheduler
 from apscheduler.triggers.base import BaseTrigger
 
 from schedulerd.timer import PeriodicJobs
-from tests.cluster import until
-from tests.inbox import TIMEOUT
+from tests.support.cluster import until
+from tests.support.inbox import TIMEOUT
 
 
 def test_jobs_repeat_in_their_threads_until_stopped():

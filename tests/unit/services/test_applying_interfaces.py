@@ -15,10 +15,10 @@ from flowctl.recipe.editing import draft as drafted
 from flowctl.services.editing import drafts
 from flowctl.services.networks import recipe_reading, recipes
 from flowctl.tui.app import CockpitOptions
-from tests import screen, stores
-from tests.command import Command
-from tests.editors import save_in_editor
-from tests.screen import Home, Screen
+from tests.support import screen, stores
+from tests.support.command import Command
+from tests.support.editors import save_in_editor
+from tests.support.screen import Home, Screen
 
 QUEUE = "shop.parse.do-store.do"
 RECIPE = """\

@@ -15,7 +15,7 @@ from flowctl.output.presenters.hosts import PAGES
 from flowctl.output.presenters.selection import Selection
 from flowctl.services import operations
 from flowctl.services.control import Control
-from tests import stores
+from tests.support import stores
 
 WORKER = "h1.shop.parse.worker.1"
 

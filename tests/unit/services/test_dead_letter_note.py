@@ -5,7 +5,7 @@ from __future__ import annotations
 from flowctl.broker.base import QueueSpec
 from flowctl.features.monitoring.services import status
 from flowctl.services.control import Control
-from tests import stores
+from tests.support import stores
 
 
 def test_dead_letters_are_noted_with_the_next_command(control: Control) -> None:

@@ -11,8 +11,8 @@ from flowctl.services.calls import cancellations
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.queues.cancelled_runs import describe_left_out
-from tests.billing_app import BROKEN, charge, flow
-from tests.stores import apply, finished_commit, outgoing, shop
+from tests.apps.billing_app import BROKEN, charge, flow
+from tests.support.stores import apply, finished_commit, outgoing, shop
 
 __all__ = ["flow"]
 QUEUE = "shop.store.save"

@@ -18,7 +18,7 @@ from flowctl.services.calls import replays
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.values.edited_inputs import with_marks
-from tests.stores import apply, finished_commit, shop
+from tests.support.stores import apply, finished_commit, shop
 
 
 class Line(pydantic.BaseModel):

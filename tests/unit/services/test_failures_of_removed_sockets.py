@@ -12,7 +12,7 @@ from flowctl.services.calls import failed_calls, retry_checks, retrying
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.runs import removed_failures
-from tests.stores import apply, finished_commit, ids, outgoing, shop
+from tests.support.stores import apply, finished_commit, ids, outgoing, shop
 
 
 def test_only_calls_of_removed_sockets_are_left_out(control: Control) -> None:

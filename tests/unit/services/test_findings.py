@@ -16,9 +16,9 @@ from flowctl.model.states import AgentStatus, DeploymentStatus
 from flowctl.planning.health import Health
 from flowctl.services.cluster import health
 from flowctl.services.queues import queues
-from tests import screen, stores
-from tests.command import Command
-from tests.screen import Home, Screen
+from tests.support import screen, stores
+from tests.support.command import Command
+from tests.support.screen import Home, Screen
 from tests.unit.features.alerts.jobs.test_alerts import alarms_of
 
 LOST = "agent h2 is lost: no heartbeat, its work moves to other agents where possible"

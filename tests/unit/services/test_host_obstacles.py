@@ -11,7 +11,7 @@ from flowctl.model.cluster.fleet import Resources
 from flowctl.model.states import AgentStatus, WorkerStatus
 from flowctl.planning import findings
 from flowctl.services.control import Control
-from tests import fleets, stores
+from tests.support import fleets, stores
 
 
 def test_workers_without_a_server_are_named_while_their_agent_runs() -> None:

@@ -16,8 +16,8 @@ from flowctl.services import requested_queues
 from flowctl.services.control import Control
 from flowctl.services.requested_queues import RequestedQueues
 from schedulerd.queues.queue_requests import QueueRequests
-from tests import stores
-from tests.cluster import TIMEOUT, until
+from tests.support import stores
+from tests.support.cluster import TIMEOUT, until
 
 SOURCE, TARGET = "shop.a.b", "shop.c.d"
 BIN = trash_queue(SOURCE, "0123abcd")

@@ -11,8 +11,8 @@ from flowctl.features.monitoring.services import overview, status
 from flowctl.services.cluster import processors
 from flowctl.services.editing import library
 from flowctl.services.networks import recipes
-from tests.screen import Home, Screen, shop
-from tests.screen import home as home_in
+from tests.support.screen import Home, Screen, shop
+from tests.support.screen import home as home_in
 
 
 @pytest.fixture

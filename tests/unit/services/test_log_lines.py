@@ -9,7 +9,7 @@ import pytest
 
 from flowctl.services.control import Control
 from flowctl.services.logs import log_tail, logs
-from tests import stores
+from tests.support import stores
 
 NOW = datetime(2026, 11, 5, 12, tzinfo=UTC)
 

@@ -13,7 +13,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import recipe_reading
 from flowctl.services.queues import queues
 from flowctl.state.requests.message_spool import MessageSpool
-from tests import stores
+from tests.support import stores
 
 TASK = "shop.links.dead"
 LETTERS = "shop.links.dead.dead"

@@ -13,7 +13,7 @@ from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import replies
 from flowctl.services.control import Control
-from tests.cluster import until
+from tests.support.cluster import until
 
 ANSWER = Answer(
     id=CallId("c1"), socket=SocketName("p.f"), status=CallStatus.FINISHED, result=Value(b"1")

@@ -15,8 +15,8 @@ from flowctl.errors import InvalidInput, TooLarge
 from flowctl.model.networks import snapshots
 from flowctl.services.sources import project_files
 from flowctl.services.sources.project_files import read_project
-from tests.needs import SERVERS, need_program
-from tests.projects import write
+from tests.support.needs import SERVERS, need_program
+from tests.support.projects import write
 
 FILES = dict.fromkeys(
     (

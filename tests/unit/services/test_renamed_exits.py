@@ -11,7 +11,7 @@ from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.recipe.load.nodes import no_source
 from flowctl.services.control import Control
 from flowctl.services.networks import embedded, renaming, sockets, undo
-from tests.stores import apply, finished_commit, processor
+from tests.support.stores import apply, finished_commit, processor
 
 TAX = NetworkSpec(
     name="tax",

@@ -6,7 +6,7 @@ from flowctl.recipe.load.dump import dump
 from flowctl.recipe.load.parse import parse
 from flowctl.services.control import Control
 from flowctl.services.networks import renaming, undo
-from tests.stores import apply, shop
+from tests.support.stores import apply, shop
 
 
 def names(control: Control) -> dict[str, str]:

@@ -14,7 +14,7 @@ from flowctl.services.cluster import locks
 from flowctl.services.control import Control
 from flowctl.services.networks import recipe_reading, recipes, renaming, undo, versions
 from flowctl.services.queues import queues
-from tests.stores import apply, outgoing, processor, shop
+from tests.support.stores import apply, outgoing, processor, shop
 
 LINK = PlugSpec(source="parse.rows", target="billing/price.total")
 BACK = PlugSpec(source="billing/price.total", target="store.save")

@@ -13,7 +13,7 @@ from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.editing import copies
 from flowctl.services.networks import recipe_reading, recipes, renamed_queues, renaming
-from tests.stores import apply, call, message, processor, shop
+from tests.support.stores import apply, call, message, processor, shop
 
 CANVAS = """\
 network: shop

@@ -5,7 +5,7 @@ from __future__ import annotations
 from flowctl.recipe.load.canvases import called_sockets
 from flowctl.services.control import Control
 from flowctl.services.networks import recipe_reading, recipes, renaming
-from tests.stores import apply, shop
+from tests.support.stores import apply, shop
 
 
 def test_only_calls_to_the_renamed_network_follow(control: Control) -> None:

@@ -9,8 +9,8 @@ from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.states import DeploymentStatus, WorkerStatus
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from tests import stores
-from tests.inbox import TIMEOUT
+from tests.support import stores
+from tests.support.inbox import TIMEOUT
 
 
 def test_earlier_error_is_cleared_by_its_repair(control: Control) -> None:

@@ -12,7 +12,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import renaming
 from flowctl.services.queues import queues
 from flowctl.services.runs import removed_failures
-from tests.stores import apply, finished_commit, outgoing, processor, shop
+from tests.support.stores import apply, finished_commit, outgoing, processor, shop
 
 
 @pytest.fixture

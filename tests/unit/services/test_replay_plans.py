@@ -26,7 +26,7 @@ from flowctl.services.networks import renaming
 from flowctl.services.queues import queues
 from flowctl.services.records.call_selectors import selecting
 from flowctl.services.runs import replay_plans, replay_sending
-from tests.stores import NOON, apply, call, message, shop
+from tests.support.stores import NOON, apply, call, message, shop
 
 FAILED = {"status": CallStatus.FAILED, "failure": Failure(type="KeyError", message="pot")}
 

@@ -24,7 +24,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import recipe_reading, recipes
 from flowctl.services.queues import queues
 from flowctl.services.runs import removed_failures
-from tests import stores
+from tests.support import stores
 
 RECIPE = """\
 network: shop

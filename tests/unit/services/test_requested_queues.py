@@ -23,7 +23,7 @@ from flowctl.services.queues import queues as queue_services
 from flowctl.services.requested_queues import RequestedQueues
 from schedulerd.queues import queue_requests
 from schedulerd.queues.queue_requests import QueueRequests
-from tests import stores
+from tests.support import stores
 
 QUEUES = ("shop.a.b", "shop.c.d")
 

@@ -9,7 +9,7 @@ import pytest
 from flowctl.model.networks.schedule import Schedule
 from flowctl.services.calls import schedules
 from flowctl.services.control import Control
-from tests import stores
+from tests.support import stores
 
 
 @pytest.mark.parametrize(

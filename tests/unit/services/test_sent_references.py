@@ -15,7 +15,7 @@ from flowctl.model.cluster.access import Role
 from flowctl.services.access import tokens
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
-from tests.screen import home, shop
+from tests.support.screen import home, shop
 
 
 @pytest.fixture

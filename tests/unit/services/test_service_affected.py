@@ -18,8 +18,8 @@ from flowctl.services.editing import drafts
 from flowctl.services.networks import recipes
 from flowctl.services.networks.network_edits import without_processor
 from flowctl.services.queues import queues
-from tests import screen
-from tests.stores import call, outgoing
+from tests.support import screen
+from tests.support.stores import call, outgoing
 
 
 @pytest.fixture

@@ -22,9 +22,9 @@ from flowctl.services.networks.recipes import Plan
 from flowctl.services.sources import application_hosts, applications
 from flowctl.services.sources.probes import Description, Report
 from flowctl.services.sources.trial_imports import Trial
-from tests import stores
-from tests.projects import write
-from tests.stores import beat
+from tests.support import stores
+from tests.support.projects import write
+from tests.support.stores import beat
 
 TASKS = Description(
     network="shop",

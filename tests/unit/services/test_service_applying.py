@@ -30,8 +30,8 @@ from flowctl.services.networks import (
     versions,
 )
 from flowctl.services.networks.recipes import Plan
-from tests import stores
-from tests.repositories import Repository
+from tests.support import stores
+from tests.support.repositories import Repository
 
 CODE = {"code": "def f(x): return x"}
 

@@ -21,7 +21,7 @@ from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.waits import blocked_messages
-from tests import stores
+from tests.support import stores
 
 QUEUE = "shop.p.do"
 Act = Callable[[Control], object]

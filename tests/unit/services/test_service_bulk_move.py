@@ -8,7 +8,7 @@ from flowctl.broker.base import QueueSpec
 from flowctl.model.calls.messages import Outgoing
 from flowctl.services.control import Control
 from flowctl.services.queues import bulk_move
-from tests.stores import message
+from tests.support.stores import message
 
 
 def test_bulk_move_runs_in_batches_and_reports_progress(

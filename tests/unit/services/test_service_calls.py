@@ -18,7 +18,7 @@ from flowctl.services.calls.replies import Requester
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.queues import queues
-from tests.stores import apply, call, processor, shop
+from tests.support.stores import apply, call, processor, shop
 
 
 @pytest.fixture

@@ -29,9 +29,9 @@ from flowctl.services.calls import (
 from flowctl.services.control import Control, open_control
 from flowctl.services.records import keys
 from flowctl.services.runs import run_cancellations
-from tests.advice import run_command
-from tests.cancellation_keys import stored_keys
-from tests.stores import apply, call, finished_commit, outgoing, processor, shop
+from tests.support.advice import run_command
+from tests.support.cancellation_keys import stored_keys
+from tests.support.stores import apply, call, finished_commit, outgoing, processor, shop
 
 
 @pytest.fixture

@@ -11,8 +11,8 @@ import pytest
 from flowctl.model.networks.commit import Checkout
 from flowctl.services.networks import recipe_reading
 from flowctl.services.networks.checkouts import with_checkout
-from tests.command import Command
-from tests.repositories import Repository
+from tests.support.command import Command
+from tests.support.repositories import Repository
 
 RECIPE = """network: shop
 processors:

@@ -18,8 +18,8 @@ from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control
 from flowctl.services.local import local, recorded_samples
 from flowctl.services.networks import recipe_reading, recipes, renaming
-from tests import stores
-from tests.command import Command
+from tests.support import stores
+from tests.support.command import Command
 
 CODE = """
 import os, time, uuid

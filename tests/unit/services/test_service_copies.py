@@ -15,7 +15,7 @@ from flowctl.services.control import Control
 from flowctl.services.editing import copies
 from flowctl.services.networks import undo
 from flowctl.services.queues import queues
-from tests.stores import apply, outgoing, processor, shop
+from tests.support.stores import apply, outgoing, processor, shop
 
 KEY = SecretReference(secret="key")
 

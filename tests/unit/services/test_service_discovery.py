@@ -21,8 +21,8 @@ from flowctl.features.editor.rules.form import Setting, with_settings
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, python_flows, recipe_reading, recipes
-from tests.projects import write
-from tests.stores import beat
+from tests.support.projects import write
+from tests.support.stores import beat
 from tests.unit.agentd.test_environments import assignment
 
 SHOP = {

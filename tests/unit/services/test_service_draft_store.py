@@ -11,7 +11,7 @@ from flowctl.errors import Conflict
 from flowctl.recipe.editing import draft as drafted
 from flowctl.recipe.editing.draft import Draft
 from flowctl.services.editing.draft_store import DraftStore
-from tests.stores import shop
+from tests.support.stores import shop
 
 
 def with_description(draft: Draft, text: str) -> Draft:

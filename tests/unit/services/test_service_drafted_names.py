@@ -19,8 +19,8 @@ from flowctl.services.editing.draft_store import DraftStore
 from flowctl.services.networks import recipes, renaming, undo
 from flowctl.services.networks.network_edits import without_plug
 from flowctl.services.queues import queues
-from tests import screen
-from tests.stores import outgoing
+from tests.support import screen
+from tests.support.stores import outgoing
 
 
 @pytest.fixture

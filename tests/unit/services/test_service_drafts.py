@@ -20,7 +20,7 @@ from flowctl.services.editing import drafts
 from flowctl.services.editing.draft_store import DraftStore, folder_of
 from flowctl.services.networks import networks, recipes, undo
 from flowctl.services.networks.network_edits import without_processor
-from tests import screen
+from tests.support import screen
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ from flowctl.services.cluster import locks, processors
 from flowctl.services.control import Control
 from flowctl.services.editing import drafts
 from flowctl.services.networks import recipes, renaming, undo, versions
-from tests import screen
+from tests.support import screen
 
 
 @pytest.fixture

@@ -22,8 +22,8 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.logs import remote_logs
 from flowctl.services.logs.logs import Filter
 from flowctl.services.networks import applying, edited_files, recipe_reading, recipes
-from tests import stores
-from tests.cluster import until
+from tests.support import stores
+from tests.support.cluster import until
 
 
 class Host:

@@ -17,7 +17,7 @@ from flowctl.services.control import Control
 from flowctl.services.editing import editing
 from flowctl.services.networks import network_edits, recipe_reading, recipes, undo
 from flowctl.services.queues import queues
-from tests import screen, stores
+from tests.support import screen, stores
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from flowctl.errors import RecipeError
 from flowctl.services.control import Control
 from flowctl.services.editing import editing
 from flowctl.services.networks import network_edits, recipe_reading, recipes, undo
-from tests import stores
+from tests.support import stores
 
 
 def test_edits_and_their_undo_use_no_yaml(

@@ -35,7 +35,7 @@ from flowctl.services.networks import (
     undo,
     versions,
 )
-from tests.stores import finished_commit, outgoing
+from tests.support.stores import finished_commit, outgoing
 
 CODE = "{source: {code: 'def f(n): return n'}, sockets: {%s}}"
 BILLING = f"""\

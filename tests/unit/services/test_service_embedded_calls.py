@@ -18,7 +18,7 @@ from flowctl.services.calls.replies import PendingCall, Requester
 from flowctl.services.calls.results import RecordedCall, recorded_outcome
 from flowctl.services.control import Control
 from flowctl.services.networks import recipe_reading, recipes, sockets
-from tests.stores import finished_commit, outgoing
+from tests.support.stores import finished_commit, outgoing
 
 CODE = "source: {code: 'def f(n): return n'}"
 TAX = f"""\

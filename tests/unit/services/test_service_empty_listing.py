@@ -13,7 +13,7 @@ from flowctl.output.presenters import empty_listing
 from flowctl.output.presenters.selection import Selection
 from flowctl.services.control import Control
 from flowctl.services.object_names import refuse_unknown
-from tests import screen
+from tests.support import screen
 
 
 @pytest.fixture

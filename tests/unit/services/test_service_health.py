@@ -15,8 +15,8 @@ from flowctl.model.states import DeploymentStatus, ProcessorStatus, WorkerStatus
 from flowctl.planning.health import Health
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from tests import stores
-from tests.inbox import TIMEOUT
+from tests.support import stores
+from tests.support.inbox import TIMEOUT
 
 
 def test_status_after_a_wait_matches_the_wait_result(control: Control) -> None:

@@ -18,7 +18,7 @@ from flowctl.output.presenters import kinds
 from flowctl.services.control import Control, LazyBroker
 from flowctl.services.waits import joins
 from flowctl.state.store import open_store
-from tests.stores import NOON, apply, call, message, migrate, processor, shop
+from tests.support.stores import NOON, apply, call, message, migrate, processor, shop
 
 SIGNATURE = (
     Argument(name="left", position=0, kind="POSITIONAL_OR_KEYWORD"),

@@ -14,7 +14,7 @@ from flowctl.output.presenters import kinds
 from flowctl.output.render.basics.kinds import KINDS
 from flowctl.services.control import Control, open_control
 from flowctl.services.runs import run_list
-from tests.stores import NOON, apply, finished_commit, migrate, shop
+from tests.support.stores import NOON, apply, finished_commit, migrate, shop
 
 
 def test_a_run_of_many_calls_does_not_hide_the_others(

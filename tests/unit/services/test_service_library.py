@@ -13,7 +13,7 @@ from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.editing import library
 from flowctl.services.networks import network_edits, recipes, renaming
-from tests import stores
+from tests.support import stores
 
 
 def present(control: Control, network: str = "shop") -> NetworkSpec:

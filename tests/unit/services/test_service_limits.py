@@ -13,7 +13,7 @@ from flowctl.model.networks.limits import PartitionLimit
 from flowctl.recipe.load.parse import parse
 from flowctl.services.control import Control
 from flowctl.services.networks import network_edits
-from tests import stores
+from tests.support import stores
 
 CANVAS = """network: shop
 processors:

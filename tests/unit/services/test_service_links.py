@@ -21,7 +21,7 @@ from flowctl.services.editing import copies
 from flowctl.services.local import run_recipe
 from flowctl.services.networks import plugs, recipe_reading, recipes, renaming, sockets, undo
 from flowctl.services.queues import queues
-from tests.stores import NOON, apply, processor, shop
+from tests.support.stores import NOON, apply, processor, shop
 
 TO = PlugSpec(source="parse.rows", target="billing/price.total")
 BACK = PlugSpec(source="billing/price.total", target="store.save")

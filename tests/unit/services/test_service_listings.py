@@ -20,7 +20,7 @@ from flowctl.services.calls import failed_calls
 from flowctl.services.calls.failed_calls import Choice
 from flowctl.services.control import Control
 from flowctl.services.records import call_pages
-from tests.stores import NOON, finished_commit
+from tests.support.stores import NOON, finished_commit
 
 COUNT, ROWS = 23, 5
 ANY = CallFilter()

@@ -12,8 +12,8 @@ import pytest
 
 from flowctl.services.control import Control
 from flowctl.services.sources import lock_checks
-from tests.package_index import PASSWORD, USER, Indexes
-from tests.projects import write
+from tests.support.projects import write
+from tests.unit.package_index import PASSWORD, USER, Indexes
 from tests.unit.services import test_service_project_tools
 from tests.unit.services.test_service_project_tools import pyproject, uv_lock
 from tests.unit.services.test_service_projects import plan

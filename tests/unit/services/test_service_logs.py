@@ -9,7 +9,7 @@ import pytest
 from flowctl.base.config.settings import load
 from flowctl.services.control import Control, open_control
 from flowctl.services.logs import logs
-from tests import stores
+from tests.support import stores
 
 NOW = datetime(2026, 11, 5, 12, tzinfo=UTC)
 

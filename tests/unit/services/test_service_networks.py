@@ -12,7 +12,7 @@ from flowctl.broker.base import Broker
 from flowctl.errors import BrokerUnavailable
 from flowctl.services.control import LazyBroker, open_control
 from flowctl.services.networks import networks
-from tests.stores import apply, shop
+from tests.support.stores import apply, shop
 
 
 def away() -> Broker:

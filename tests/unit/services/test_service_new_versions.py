@@ -11,8 +11,8 @@ from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.states import DeploymentStatus, WorkerStatus
 from flowctl.services.cluster import health, processors
 from flowctl.services.control import Control
-from tests import stores
-from tests.inbox import TIMEOUT
+from tests.support import stores
+from tests.support.inbox import TIMEOUT
 
 NAMES = [("shop", "parse")]
 

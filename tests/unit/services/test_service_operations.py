@@ -20,7 +20,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import network_edits, undo
 from flowctl.services.operations import OPERATIONS, Operation
 from flowctl.services.queues import queues
-from tests import sample_cluster, screen, stores
+from tests.support import sample_cluster, screen, stores
 
 RUNNING, ENDED = "a" * 32, "b" * 32
 CASES = {

@@ -13,7 +13,7 @@ from flowctl.model.states import AgentStatus, Desired
 from flowctl.planning import findings
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control, LazyBroker
-from tests import stores
+from tests.support import stores
 
 
 def test_missing_daemons_are_problems(control: Control) -> None:

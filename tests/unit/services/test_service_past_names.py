@@ -11,9 +11,9 @@ import pytest
 from flowctl.model.states import ProcessorStatus
 from flowctl.planning.health import Health
 from flowctl.services.networks import renaming
-from tests.screen import Home, shop
-from tests.screen import home as home_in
-from tests.stores import finished_commit
+from tests.support.screen import Home, shop
+from tests.support.screen import home as home_in
+from tests.support.stores import finished_commit
 from tests.unit.features.graph.test_service_past_graphs import (
     HOUR,
     PLUG,

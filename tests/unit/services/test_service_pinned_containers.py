@@ -10,7 +10,7 @@ from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import DeploymentSpec
 from flowctl.services.control import Control
 from flowctl.services.networks import network_edits
-from tests import stores
+from tests.support import stores
 
 
 def pin(control: Control, processor: str) -> None:

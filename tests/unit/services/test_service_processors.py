@@ -12,7 +12,7 @@ from flowctl.model.networks.limits import Scale
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.networks import recipe_reading, recipes
-from tests.stores import apply, processor, shop
+from tests.support.stores import apply, processor, shop
 
 
 @pytest.fixture

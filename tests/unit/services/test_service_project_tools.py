@@ -22,11 +22,11 @@ from flowctl.services.access import secret_values
 from flowctl.services.control import Control
 from flowctl.services.editing import copies
 from flowctl.services.sources import lock_checks
-from tests.needs import need_program
-from tests.package_index import PASSWORD, USER, Indexes, digest, serving
-from tests.projects import write
+from tests.support.needs import need_program
+from tests.support.projects import write
+from tests.support.wheels import wheel
+from tests.unit.package_index import PASSWORD, USER, Indexes, digest, serving
 from tests.unit.services.test_service_projects import TASKS, apply, assignment, built, plan
-from tests.wheels import wheel
 
 ORIGINS = """
 import importlib.metadata as m, json, sysconfig

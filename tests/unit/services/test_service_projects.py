@@ -38,9 +38,9 @@ from flowctl.services.networks import (
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.records import retention
 from flowctl.services.sources import env_files
-from tests.projects import write
+from tests.support.projects import write
+from tests.support.wheels import wheel
 from tests.unit.agentd.test_environments import assignment as any_assignment
-from tests.wheels import wheel
 
 TASKS = "src/shop/tasks.py"
 

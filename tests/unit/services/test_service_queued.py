@@ -17,8 +17,8 @@ from flowctl.services.calls import calls, cancellations, queued
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.queues import queues
-from tests import stores
-from tests.inbox import consume_into_inbox
+from tests.support import stores
+from tests.support.inbox import consume_into_inbox
 
 
 @pytest.fixture

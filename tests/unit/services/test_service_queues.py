@@ -7,7 +7,7 @@ import pytest
 from flowctl.model.calls.messages import Message
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
-from tests.stores import apply, outgoing, shop
+from tests.support.stores import apply, outgoing, shop
 
 QUEUE = "shop.store.save"
 DEAD = f"{QUEUE}.dead"

@@ -22,7 +22,7 @@ from flowctl.services.cluster import fleet, health, processors
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, network_edits, recipe_reading
 from flowctl.services.queues import queues
-from tests import stores
+from tests.support import stores
 
 PLUG = "shop.parse.rows-store.save"
 DEAD = "shop.store.save.dead"

@@ -9,7 +9,7 @@ import pytest
 
 from flowctl.base.text import texts
 from flowctl.services.networks import recipe_files
-from tests.needs import SERVERS, need_program
+from tests.support.needs import SERVERS, need_program
 from tests.unit.services.test_service_recipe_files import RECIPE, scaled_draft
 
 TEXT = RECIPE.replace("licences", "für Zoë")

@@ -15,7 +15,7 @@ from flowctl.recipe.editing.draft import Draft
 from flowctl.recipe.load.parse import parse
 from flowctl.services.editing import drafts
 from flowctl.services.networks import recipe_files
-from tests.needs import SERVERS, need_program
+from tests.support.needs import SERVERS, need_program
 
 RECIPE = """\
 network: shop  # all of it

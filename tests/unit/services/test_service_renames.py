@@ -6,7 +6,7 @@ from flowctl.model.networks.flow import NetworkSpec, PlugSpec
 from flowctl.services.control import Control
 from flowctl.services.networks import recipe_reading, recipes
 from flowctl.services.queues import queues
-from tests.stores import apply, outgoing, processor, shop
+from tests.support.stores import apply, outgoing, processor, shop
 
 MANY = 250
 

@@ -12,7 +12,7 @@ from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.networks import renaming, undo, versions
-from tests.stores import apply, processor, shop
+from tests.support.stores import apply, processor, shop
 
 
 @pytest.fixture

@@ -30,7 +30,7 @@ from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.records import call_pages
 from flowctl.services.runs import removed_failures
-from tests.stores import NOON, apply, finished_commit, message, outgoing, shop
+from tests.support.stores import NOON, apply, finished_commit, message, outgoing, shop
 
 
 @pytest.fixture

@@ -22,8 +22,8 @@ from flowctl.services.calls.outcomes import MissingCall, on_record, outcomes
 from flowctl.services.calls.replies import PendingCall, Requester, send_replies
 from flowctl.services.control import Control
 from flowctl.services.runs import run_cancellations
-from tests.flows import socket
-from tests.stores import call, finished_commit
+from tests.support.flows import socket
+from tests.support.stores import call, finished_commit
 
 SOCKET = socket("price.total")
 

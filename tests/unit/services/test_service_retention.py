@@ -14,8 +14,8 @@ from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.records import retention
 from flowctl.services.runs import run_cancellations
-from tests.cancellation_keys import stored_keys
-from tests.stores import call, finished_commit
+from tests.support.cancellation_keys import stored_keys
+from tests.support.stores import call, finished_commit
 
 SOON = datetime.now(UTC)
 

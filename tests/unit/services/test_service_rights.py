@@ -24,7 +24,7 @@ from flowctl.services.networks import networks, recipe_reading, recipes, sockets
 from flowctl.services.queues import queues, trash
 from flowctl.services.records import call_changes
 from flowctl.tui.core.background_reads import FeedReading, Link
-from tests.stores import NOON, apply, beat, shop
+from tests.support.stores import NOON, apply, beat, shop
 
 Act = Callable[[Control], Any]
 

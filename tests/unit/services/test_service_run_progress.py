@@ -15,8 +15,8 @@ from flowctl.services.control import Control
 from flowctl.services.networks import undo
 from flowctl.services.queues import queues
 from flowctl.services.runs import run_cancellations
-from tests.executor_harness import Still
-from tests.stores import apply, finished_commit, outgoing, processor, shop
+from tests.support.executor_harness import Still
+from tests.support.stores import apply, finished_commit, outgoing, processor, shop
 
 QUEUE = "shop.parse.rows-store.save"
 LOG = PlugSpec(source="parse.rows", target="log.line")

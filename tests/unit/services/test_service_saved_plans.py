@@ -7,7 +7,7 @@ import pytest
 from flowctl.errors import RecipeError
 from flowctl.services.control import Control
 from flowctl.services.networks import recipe_reading, recipes, saved_plans
-from tests import stores
+from tests.support import stores
 
 
 @pytest.mark.parametrize("name", ["", "a/b", "a\\u0000"])

@@ -11,7 +11,7 @@ from flowctl.errors import InvalidInput
 from flowctl.model.networks.schedule import Schedule
 from flowctl.services.calls import schedules
 from flowctl.services.control import open_control
-from tests.stores import apply, shop
+from tests.support.stores import apply, shop
 
 
 def test_a_moment_that_has_passed_is_refused(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.networks import network_requests, undo
 from flowctl.state.db.drivers import Mode
-from tests import stores
+from tests.support import stores
 
 
 @contextmanager

@@ -9,7 +9,7 @@ import pytest
 from flowctl.base.config.settings import load
 from flowctl.services.control import open_control
 from flowctl.services.records.stream import EventFilter, unknown_names
-from tests import stores
+from tests.support import stores
 
 
 @pytest.mark.parametrize(

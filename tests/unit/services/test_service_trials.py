@@ -20,9 +20,9 @@ from flowctl.services.calls import calls
 from flowctl.services.local import private_instances, trials
 from flowctl.services.networks import sockets
 from flowctl.services.queues import queues
-from tests import screen
-from tests.cluster import until
-from tests.screen import Home
+from tests.support import screen
+from tests.support.cluster import until
+from tests.support.screen import Home
 
 SHOP = """\
 version: 1

@@ -16,9 +16,9 @@ from flowctl.model.cluster.requests import FOR_AGENTS, ImageQuery, Request, Requ
 from flowctl.model.states import Desired
 from flowctl.services.control import Control, open_control
 from flowctl.services.maintenance import unused_images
-from tests import stores
-from tests.cluster import until
-from tests.command import Command
+from tests.support import stores
+from tests.support.cluster import until
+from tests.support.command import Command
 
 WEEK = 7 * 86400.0
 Requests = list[tuple[str, float, bool]]

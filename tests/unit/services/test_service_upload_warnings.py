@@ -8,7 +8,7 @@ import pytest
 from flowctl.model.networks.source import Source, SourceKind
 from flowctl.services.networks import python_flows
 from flowctl.services.sources.probes import probe
-from tests.projects import write
+from tests.support.projects import write
 
 HEAD = """
 import os, random, sys, time

@@ -20,9 +20,9 @@ from flowctl.services.calls import cancellations, replays, retrying
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control
 from flowctl.services.runs import found_runs, removed_failures, tagged_cancellations
-from tests import stores
-from tests.cancellation_keys import stored_keys
-from tests.stores import NOON
+from tests.support import stores
+from tests.support.cancellation_keys import stored_keys
+from tests.support.stores import NOON
 
 QUEUES = {"store.save": "shop.store.save"}
 

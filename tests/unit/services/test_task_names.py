@@ -12,7 +12,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import renaming, sockets, task_names
 from flowctl.tui.commands.command_line import Names
 from flowctl.tui.commands.commands import CommandNames, complete, parse
-from tests import screen
+from tests.support import screen
 
 _PAUSED = frozenset({"processor", "socket"})
 

@@ -12,7 +12,7 @@ from flowctl.model.calls.messages import Payload
 from flowctl.services import change_log
 from flowctl.services.calls import calls
 from flowctl.services.networks import recipe_reading, recipes, sockets, undo
-from tests import screen
+from tests.support import screen
 
 
 def test_an_undo_that_is_refused_names_the_command_that_does_it(

@@ -16,7 +16,7 @@ from flowctl.services.control import Control
 from flowctl.services.editing import drafts
 from flowctl.services.networks import recipes, undo
 from flowctl.services.networks.network_edits import Edit
-from tests import screen
+from tests.support import screen
 
 
 @pytest.fixture

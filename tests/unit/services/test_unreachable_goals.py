@@ -20,7 +20,7 @@ from flowctl.services.cluster import health, processors
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from schedulerd.fleet.fleet_health import write_health
-from tests import stores
+from tests.support import stores
 
 PLACE = {"network": "shop", "processor": "parse", "agent": "h1", "deployment": "parse.deploy1"}
 

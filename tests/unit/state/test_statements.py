@@ -16,7 +16,7 @@ from flowctl.state.db.drivers import Mode
 from flowctl.state.db.rows import delete, insert, select, update
 from flowctl.state.db.tables import AgentRow, CounterRow
 from flowctl.state.store import open_store
-from tests import stores
+from tests.support import stores
 
 CONDITIONS = {
     "equal": (AgentRow.name == "h1", AgentRow.name == "h2"),

@@ -13,7 +13,7 @@ from flowctl.model.calls.approvals import Approval
 from flowctl.model.calls.tags import Tag
 from flowctl.model.calls.values import BYTES, Value
 from flowctl.output.render.calls.approvals import approvals, preview_lines, value_text
-from tests.stores import NOON
+from tests.support.stores import NOON
 
 
 def shown(value: object) -> str:

@@ -4,7 +4,7 @@ from flowctl.model.calls.messages import Message
 from flowctl.model.calls.values import HIDDEN, Value
 from flowctl.output.render.calls.call_tables import messages
 from flowctl.output.render.calls.messagepage import message_lines
-from tests.stores import NOON
+from tests.support.stores import NOON
 
 
 def test_a_hidden_input_has_no_size_and_no_type() -> None:

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from flowctl.model.calls.runs import OpenCalls, RunStatus
 from flowctl.model.states import CallStatus
 from flowctl.output.render.calls.paths import hops, whole
-from tests import stores
+from tests.support import stores
 
 
 def call(number: int, socket: str, plug: str = "", status: CallStatus = CallStatus.FINISHED):

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from flowctl.model.cluster.charts import Chart, Series, Unit
 from flowctl.output.render.basics import charts
-from tests.stores import NOON
+from tests.support.stores import NOON
 
 VALUES = st.lists(st.none() | st.floats(0, 1e12, allow_nan=False), max_size=50)
 

@@ -12,7 +12,7 @@ from flowctl.output.render.cluster import fleet
 from flowctl.output.render.networks import changes, flow_tables
 from flowctl.recipe.changes.diff import diff
 from flowctl.recipe.load.parse import parse
-from tests import fleets
+from tests.support import fleets
 
 AGENTS = fleet.agents([fleets.agent("h1", slots=4), fleets.agent("h2", slots=8)], fleets.START)
 PROCESSORS = flow_tables.processors(

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from flowctl.model.cluster.alerts import Alert
 from flowctl.tui.app import CockpitOptions
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 
 
 def alert(home: Home, name: str = "parse") -> Alert:

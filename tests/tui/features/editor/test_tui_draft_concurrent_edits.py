@@ -14,8 +14,8 @@ from flowctl.services.cluster import processors
 from flowctl.services.editing.draft_store import DraftStore, folder_of
 from flowctl.services.networks import recipes, renaming
 from flowctl.tui.app import CockpitOptions
-from tests.editors import confirm_draft
-from tests.screen import TIMEOUT, Home, Screen, shop
+from tests.support.editors import confirm_draft
+from tests.support.screen import TIMEOUT, Home, Screen, shop
 from tests.tui.test_tui_network_editor import TOTAL, add, editor, open_graph, view
 
 TWO = "def do(x): return x\ndef undo(x): return x\n"

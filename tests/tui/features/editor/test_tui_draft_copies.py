@@ -7,9 +7,9 @@ import pytest
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.views.graph import Graph
 from flowctl.services.networks import recipes
-from tests import screen
-from tests.editors import confirm_draft
-from tests.screen import Home, Screen
+from tests.support import screen
+from tests.support.editors import confirm_draft
+from tests.support.screen import Home, Screen
 
 
 def view(shown: Screen) -> Graph:

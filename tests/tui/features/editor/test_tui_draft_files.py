@@ -9,8 +9,8 @@ import pytest
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.services.cluster import processors
 from flowctl.services.networks import recipe_reading, recipes
-from tests.editors import confirm_draft
-from tests.screen import Home, Screen
+from tests.support.editors import confirm_draft
+from tests.support.screen import Home, Screen
 from tests.tui.test_tui_network_editor import open_graph, view
 
 RECIPE = """\

@@ -13,10 +13,10 @@ from flowctl.model.networks.flow import Join
 from flowctl.services.cluster import processors
 from flowctl.services.networks import recipe_reading, recipes
 from flowctl.services.queues import queues
-from tests import screen as screens
-from tests import stores
-from tests.editors import confirm_draft
-from tests.screen import Home, Screen
+from tests.support import screen as screens
+from tests.support import stores
+from tests.support.editors import confirm_draft
+from tests.support.screen import Home, Screen
 
 ORDER = """\
 def take(order): return order

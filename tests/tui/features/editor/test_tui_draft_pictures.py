@@ -16,8 +16,8 @@ from flowctl.features.monitoring.services.flow_graphs import GraphSelection, gra
 from flowctl.model.networks.flow import Topology
 from flowctl.model.networks.topology import topology_of
 from flowctl.recipe.editing.draft import Draft
-from tests import screen
-from tests.screen import Home, Screen
+from tests.support import screen
+from tests.support.screen import Home, Screen
 
 KEYS = ("right", "left", "j", "k", "G", "+", "-", "D", "u", "space", "B", "C", "}", "{", "a")
 

@@ -4,7 +4,7 @@ import pytest
 
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.widgets.code_panel import CodePanel
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 
 
 async def open_recipe(screen: Screen) -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.services.editing import library
-from tests.screen import Home, Screen
+from tests.support.screen import Home, Screen
 from tests.tui.test_tui_network_editor import open_graph, view
 
 

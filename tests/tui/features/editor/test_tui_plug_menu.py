@@ -6,8 +6,8 @@ import pytest
 
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.services.networks import recipes
-from tests.editors import confirm_draft
-from tests.screen import Home, Screen, shop
+from tests.support.editors import confirm_draft
+from tests.support.screen import Home, Screen, shop
 from tests.tui.test_tui_network_editor import view
 
 

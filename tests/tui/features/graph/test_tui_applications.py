@@ -10,9 +10,9 @@ import pytest
 
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.views.graph import Graph
-from tests import sample_applications, screen, stores
-from tests.sample_applications import FAILING, HEAVY, UNUSED
-from tests.screen import Home, Screen
+from tests.support import sample_applications, screen, stores
+from tests.support.sample_applications import FAILING, HEAVY, UNUSED
+from tests.support.screen import Home, Screen
 
 
 @pytest.fixture

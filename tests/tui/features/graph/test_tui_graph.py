@@ -20,10 +20,10 @@ from flowctl.services.cluster import processors
 from flowctl.services.networks import networks
 from flowctl.services.queues import queues
 from flowctl.tui.app import CockpitOptions
-from tests import stores
-from tests.drawings import R1
-from tests.picture import Reader
-from tests.screen import PLAIN, Home, Screen, shop
+from tests.support import stores
+from tests.support.drawings import R1
+from tests.support.picture import Reader
+from tests.support.screen import PLAIN, Home, Screen, shop
 
 LIGHT = {heavy: light for light, heavy in HEAVY.items()}
 

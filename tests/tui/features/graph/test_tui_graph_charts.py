@@ -4,7 +4,7 @@ from flowctl.features.graph.views.selection_panels import _ending_with
 from flowctl.features.monitoring.rules.live import ProcessorLive
 from flowctl.model.calls.waits import JOIN, Wait
 from flowctl.model.cluster.charts import Chart, Series, Unit
-from tests.stores import NOON
+from tests.support.stores import NOON
 
 
 def test_held_calls_wait_at_the_end_of_a_chart_as_in_its_samples() -> None:

@@ -7,7 +7,7 @@ import pytest
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.views.graph import Graph
 from flowctl.tui.core.targets import Target
-from tests.screen import PLAIN, Home, Screen, shop
+from tests.support.screen import PLAIN, Home, Screen, shop
 
 
 @pytest.mark.slow

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.screen import shop
+from tests.support.screen import shop
 
 
 @pytest.mark.slow

@@ -9,7 +9,7 @@ import pytest
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.views.graph import Graph
 from flowctl.services.queues import queues
-from tests.screen import Home, Screen, shop
+from tests.support.screen import Home, Screen, shop
 
 
 def function(code: str, *sockets: str) -> dict[str, Any]:

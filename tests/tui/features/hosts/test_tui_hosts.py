@@ -5,9 +5,9 @@ import pytest
 from flowctl.model.states import AgentStatus
 from flowctl.services.cluster import fleet
 from flowctl.tui.app import CockpitOptions
-from tests import sample_cluster
-from tests.screen import Home, Screen
-from tests.stores import beat
+from tests.support import sample_cluster
+from tests.support.screen import Home, Screen
+from tests.support.stores import beat
 
 
 @pytest.fixture

@@ -3,8 +3,8 @@
 import pytest
 
 from flowctl.services.networks import pages
-from tests import sample_cluster
-from tests.screen import Home, Screen
+from tests.support import sample_cluster
+from tests.support.screen import Home, Screen
 
 
 @pytest.mark.slow

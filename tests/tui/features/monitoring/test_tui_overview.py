@@ -4,8 +4,8 @@ import pytest
 
 from flowctl.services.cluster import processors
 from flowctl.tui.app import CockpitOptions
-from tests import sample_cluster
-from tests.screen import Home, Screen
+from tests.support import sample_cluster
+from tests.support.screen import Home, Screen
 
 
 @pytest.fixture

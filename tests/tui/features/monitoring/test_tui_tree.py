@@ -5,8 +5,8 @@ from datetime import timedelta
 import pytest
 
 from flowctl.model.cluster.reports import Sample
-from tests import sample_cluster
-from tests.screen import Home, Screen
+from tests.support import sample_cluster
+from tests.support.screen import Home, Screen
 
 QUEUE = "orders.parse.rows-enrich.one"
 

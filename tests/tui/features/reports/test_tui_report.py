@@ -7,8 +7,8 @@ import pytest
 from flowctl.features.reports.services import incident_reports, opened_reports
 from flowctl.features.reports.services.incident_reports import ReportRequest
 from flowctl.tui.app import CockpitOptions
-from tests import stores
-from tests.screen import Home, Screen, StillClock
+from tests.support import stores
+from tests.support.screen import Home, Screen, StillClock
 
 
 @pytest.mark.slow

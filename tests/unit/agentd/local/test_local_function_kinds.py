@@ -11,7 +11,7 @@ import pytest
 
 from flowctl import App, CallFailed, Context, Fail, Failure, LocalFlow, Retry
 from flowctl.model.calls.error_locations import location_of
-from tests.function_kinds import CASES, CODE, FUNCTIONS, is_locked
+from tests.unit.function_kinds import CASES, CODE, FUNCTIONS, is_locked
 
 
 @pytest.mark.slow

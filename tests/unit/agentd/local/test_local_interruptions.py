@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.command import Command
+from tests.support.command import Command
 
 SLOW = """
 import asyncio, os, pathlib, time

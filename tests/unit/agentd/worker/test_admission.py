@@ -20,8 +20,8 @@ from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.ids import alone
 from flowctl.model.networks.flow import Argument, Task
 from flowctl.model.networks.limits import Batch, PartitionLimit, Rate
-from tests.agent_transcript import make_assignment
-from tests.flows import NOW, item, plug, route, socket
+from tests.support.agent_transcript import make_assignment
+from tests.support.flows import NOW, item, plug, route, socket
 
 TASK = Task(
     name="rows",

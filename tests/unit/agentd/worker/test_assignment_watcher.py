@@ -29,7 +29,7 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Task
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
-from tests import stores
+from tests.support import stores
 
 
 class Away:

@@ -4,7 +4,7 @@ from msgspec import structs
 
 from agentd.worker.executors.executor_setup import with_built_code
 from flowctl.model.networks.flow import Source, SourceKind
-from tests.agent_transcript import make_assignment
+from tests.support.agent_transcript import make_assignment
 
 
 def at_commit(commit, generation):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from agentd.worker.call.active_call import TRANSITIONS, CallState
-from tests.flows import item, route
+from tests.support.flows import item, route
 
 
 def reachable(first: CallState, without: CallState | None = None) -> set[CallState]:

@@ -11,8 +11,8 @@ import pytest
 from agentd.worker.intake.cancellations import Cancellations
 from agentd.worker.intake.triage import key_of
 from flowctl.model.ids import alone
-from tests import executor_harness
-from tests.flows import item, route
+from tests.support import executor_harness
+from tests.support.flows import item, route
 
 CODE = """
 import pathlib, time

@@ -6,8 +6,8 @@ from agentd.worker.call.routing import route_outcome
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.messages import Gather
 from flowctl.model.calls.tickets import ABSENT
-from tests import flows
-from tests.stores import NOON
+from tests.support import flows
+from tests.support.stores import NOON
 
 
 def test_an_absence_takes_the_position_of_a_cancelled_value_once() -> None:

@@ -18,8 +18,8 @@ from flowctl.model.networks.flow import Argument, PlugKind
 from flowctl.model.networks.limits import Retry
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import CallStatus
-from tests.attributes import FULL_MESSAGE
-from tests.flows import NOW, item, message, outcome, plug, processor, route, socket
+from tests.support.attributes import FULL_MESSAGE
+from tests.support.flows import NOW, item, message, outcome, plug, processor, route, socket
 
 BAD = Failure(type="ValueError", message="bad row")
 SAVE = plug("parse.rows", "store.save")

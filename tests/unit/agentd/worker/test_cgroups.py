@@ -14,8 +14,8 @@ import pytest
 from agentd.machine.exit_reasons import describe_signal
 from agentd.worker.executors import cgroups
 from agentd.worker.executors.memory import MemoryMonitor
-from tests import executor_harness
-from tests.flows import item, route
+from tests.support import executor_harness
+from tests.support.flows import item, route
 
 MIB = 1 << 20
 LIMIT = "256 MiB of memory in use, the limit (`memory`) is 256 MiB"

@@ -17,8 +17,8 @@ from flowctl.errors import StateUnavailable
 from flowctl.model.calls.calls import Event as LogLine
 from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.messages import Outgoing
-from tests.flows import NOW, item, route
-from tests.stores import finished_commit
+from tests.support.flows import NOW, item, route
+from tests.support.stores import finished_commit
 
 AGES = 3600.0
 TIMEOUT = 90.0

@@ -19,8 +19,8 @@ from agentd.worker.intake.consumer import (
 )
 from flowctl.broker.base import Broken, Delivery
 from flowctl.errors import BrokerUnavailable
-from tests.flows import delivery
-from tests.screen import StillClock
+from tests.support.flows import delivery
+from tests.support.screen import StillClock
 
 
 class Subscription(SimpleNamespace):

@@ -14,8 +14,8 @@ from agentd.worker.executors.executor_setup import start_process
 from agentd.worker.executors.process import ExecutorProcess
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.reservations import Reservation
-from tests.agent_transcript import make_assignment
-from tests.inbox import until
+from tests.support.agent_transcript import make_assignment
+from tests.support.inbox import until
 
 ENGINE = """
 import json, os, re, socket, struct, sys

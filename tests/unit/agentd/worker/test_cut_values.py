@@ -15,7 +15,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.masking import Mask
 from agentd.worker.executors.outcomes import from_crash, handle_frame
 from flowctl.base.clock import SystemClock
-from tests.flows import item, route
+from tests.support.flows import item, route
 
 KEY = "sk_live_51H8"
 CLOCK = SystemClock()

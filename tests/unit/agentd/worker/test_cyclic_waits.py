@@ -7,7 +7,7 @@ from typing import Any
 
 from agentd.worker.commit.cyclic_waits import find_cyclic
 from flowctl.model.cluster.fleet import CallReport, LongCall, QueueWait
-from tests.flows import NOW, plug
+from tests.support.flows import NOW, plug
 
 BACK = plug("pong.run", "ping.run")
 

@@ -19,9 +19,9 @@ from flowctl.model.networks.flow import Track
 from flowctl.model.networks.limits import PartitionLimit
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
-from tests import approvals
-from tests.flows import item, route
-from tests.stores import finished_commit, migrate, outgoing
+from tests.support import approvals
+from tests.support.flows import item, route
+from tests.support.stores import finished_commit, migrate, outgoing
 
 
 @pytest.fixture

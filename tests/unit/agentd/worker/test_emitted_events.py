@@ -7,7 +7,7 @@ import json
 from agentd.worker.call.emitted_events import MAX_EVENTS, EmittedEvents, emission
 from flowctl.model.calls.call_events import MOST_DATA, Mark
 from flowctl.model.cluster.event_documents import documents
-from tests.flows import NOW, message
+from tests.support.flows import NOW, message
 
 PLACE = ("shop", "parse.rows")
 

@@ -13,8 +13,8 @@ from agentd.worker.executors.outcomes import from_crash, from_timeout, handle_fr
 from flowctl.base.clock import SystemClock
 from flowctl.model.networks.limits import Retry
 from flowctl.model.states import CallStatus
-from tests.executors import BASE, Bench
-from tests.flows import NOW, item, message, route
+from tests.support.flows import NOW, item, message, route
+from tests.unit.executors import BASE, Bench
 
 CODE = """
 import json, socket, sys, types

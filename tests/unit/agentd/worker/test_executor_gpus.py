@@ -17,8 +17,8 @@ from agentd.worker.executors.executor_setup import make_executor
 from agentd.worker.status_report import WAITS_FOR_GPUS, StatusReporter, WorkerSnapshot
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.states import WorkerStatus
-from tests import executor_harness
-from tests.agent_transcript import SITE, Playbook, make_assignment
+from tests.support import executor_harness
+from tests.support.agent_transcript import SITE, Playbook, make_assignment
 
 
 class Stand(executor_harness.Stand):

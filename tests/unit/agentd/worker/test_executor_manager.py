@@ -17,9 +17,9 @@ from agentd.worker.executors.pool import START_LIMIT, STOP_LIMIT
 from agentd.worker.executors.serial import RECALL_AFTER
 from agentd.worker.intake.pace import MAX_LINGER, MeanDuration
 from flowctl.model.calls.messages import Outgoing
-from tests import executor_harness
-from tests.flows import item, message, route
-from tests.stores import finished_commit
+from tests.support import executor_harness
+from tests.support.flows import item, message, route
+from tests.support.stores import finished_commit
 
 CODE = """
 import pathlib, threading, time

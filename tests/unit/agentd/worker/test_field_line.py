@@ -9,7 +9,7 @@ from agentd.worker.call.partitions import held_call_of
 from agentd.worker.intake.field_line import FieldLine, Passed
 from flowctl.model.calls.messages import Failure
 from flowctl.model.networks.limits import PartitionLimit
-from tests.flows import NOW, item, plug, route
+from tests.support.flows import NOW, item, plug, route
 
 LIMITED = route(limit=PartitionLimit(by="id", concurrency=1))
 OTHER = route(inbound=plug("read.file", "parse.other"))

@@ -21,10 +21,10 @@ from agentd.worker.executors.process import ProcessOptions
 from flowctl.model.cluster.placement import Create
 from flowctl.model.networks.reservations import Reservation
 from flowctl.services.control import Control
-from tests import stores
-from tests.agent_transcript import make_assignment
-from tests.cluster import has_ended, until
-from tests.scheduler_fixtures import HandClock
+from tests.support import stores
+from tests.support.agent_transcript import make_assignment
+from tests.support.cluster import has_ended, until
+from tests.support.scheduler_fixtures import HandClock
 
 
 @pytest.fixture

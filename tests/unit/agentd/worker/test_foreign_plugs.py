@@ -17,7 +17,7 @@ from agentd.worker.call.routing import CallOutput, CallRoute, route_outcome
 from agentd.worker.executors.executor import call_head
 from flowctl.model.calls.messages import Failure
 from flowctl.model.networks.flow import PlugKind
-from tests.flows import NOW, item, message, outcome, plug, route
+from tests.support.flows import NOW, item, message, outcome, plug, route
 
 SAVE = plug("parse.rows", "store.save")
 LINK = plug("parse.rows", "billing/price.total")

@@ -16,8 +16,8 @@ from agentd.worker.executors.pool import EARLY_RENEWALS, REPEATS_SHOWN
 from flowctl.base.system import procfs
 from flowctl.model.cluster.fleet import ForkReport
 from flowctl.model.networks.limits import Replacement
-from tests import forked_pool
-from tests.forked_pool import OPENMP, Start, need_openmp
+from tests.support import forked_pool
+from tests.support.forked_pool import OPENMP, Start, need_openmp
 
 MIB = 1 << 20
 start = forked_pool.start

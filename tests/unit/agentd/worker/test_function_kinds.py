@@ -17,10 +17,10 @@ from agentd.worker.intake.pace import MeanDuration
 from flowctl.model.calls.error_locations import location_of
 from flowctl.model.networks.limits import Retry
 from flowctl.model.states import CallStatus
-from tests import executor_harness
-from tests.executors import PYTHONS, Bench
-from tests.flows import NOW, item, route
-from tests.function_kinds import CASES, CODE, FUNCTIONS, Case, is_locked
+from tests.support import executor_harness
+from tests.support.flows import NOW, item, route
+from tests.unit.executors import PYTHONS, Bench
+from tests.unit.function_kinds import CASES, CODE, FUNCTIONS, Case, is_locked
 
 KINDS = [(kind, calls) for kind in FUNCTIONS for calls in (1, 3)]
 RULE = Retry(max=2, backoff=1.0, on=("ConnectionError",))

@@ -16,7 +16,7 @@ from flowctl.model.cluster.fleet import Resources
 from flowctl.model.cluster.placement import Create
 from flowctl.model.networks.reservations import Offer, Reservation
 from flowctl.services.control import Control
-from tests import stores
+from tests.support import stores
 
 GPU = Reservation(gpu=1)
 

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests import executor_harness
-from tests.flows import item, route
+from tests.support import executor_harness
+from tests.support.flows import item, route
 
 CODE = """
 import asyncio, socket, sys, threading

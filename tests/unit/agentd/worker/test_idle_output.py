@@ -8,8 +8,8 @@ import pytest
 
 from agentd.worker.call.masking import Mask
 from agentd.worker.executors.executor import Executor
-from tests import executor_harness
-from tests.flows import item, route
+from tests.support import executor_harness
+from tests.support.flows import item, route
 
 KEY = "sk_lüve_77"
 CODE = """

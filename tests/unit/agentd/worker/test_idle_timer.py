@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from agentd.worker.idle_timer import IdleTimer
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import DeploymentStatus, Desired
-from tests.agent_transcript import make_assignment
+from tests.support.agent_transcript import make_assignment
 
 
 class Time:

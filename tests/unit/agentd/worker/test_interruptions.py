@@ -11,8 +11,8 @@ import pytest
 from agentd.runtime.interrupts import GRACE
 from agentd.worker.executors.interruption import DUMP_SECONDS
 from flowctl.model.calls.messages import Failure
-from tests import executor_harness
-from tests.flows import item, route
+from tests.support import executor_harness
+from tests.support.flows import item, route
 
 HEAD = """
 import asyncio, pathlib, time

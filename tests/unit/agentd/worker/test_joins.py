@@ -12,7 +12,7 @@ from flowctl.model.calls.joining import Slot, needs
 from flowctl.model.calls.messages import Gather
 from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.networks.flow import Argument, Join, JoinMode
-from tests.flows import item, message, plug, route
+from tests.support.flows import item, message, plug, route
 
 LEFT = plug("a.x", "add.pair", argument="left")
 GATHER = plug("parse.rows", "sum.up", gather="read.file")

@@ -12,7 +12,7 @@ import pytest
 from agentd.execution.frames import Kind, Reader, pack
 from agentd.execution.launch import Launched, clean_environment, find_group, kill_group, spawn
 from agentd.system import linux
-from tests.inbox import TIMEOUT, until
+from tests.support.inbox import TIMEOUT, until
 
 BASE = getattr(sys, "_base_executable", sys.executable)
 

@@ -15,9 +15,9 @@ from msgspec.structs import replace
 from agentd.worker.commit.commits import Commit
 from agentd.worker.commit.work_queue import STEADY_LINGER, Lingering, SteadyLoad
 from flowctl.model.calls.messages import Outgoing
-from tests.executor_harness import Still
-from tests.flows import item, message, route
-from tests.stores import finished_commit
+from tests.support.executor_harness import Still
+from tests.support.flows import item, message, route
+from tests.support.stores import finished_commit
 
 ROOM = 5
 FINAL = Commit(item(route()), finished_commit("c1"))

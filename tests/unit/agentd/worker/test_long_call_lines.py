@@ -10,8 +10,8 @@ from agentd.worker.call.routing import CallOutput
 from agentd.worker.call.streams import CREDITS, Stream
 from agentd.worker.status_report import snapshot
 from flowctl.model.cluster.fleet import LongCall
-from tests.executor_harness import Stand
-from tests.flows import item, route
+from tests.support.executor_harness import Stand
+from tests.support.flows import item, route
 
 PLAIN = "import queue\ndef rows(value):\n queue.Queue().get()"
 AWAITING = "import asyncio\nasync def rows(value):\n await asyncio.sleep(600)"

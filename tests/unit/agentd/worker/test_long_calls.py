@@ -9,7 +9,7 @@ from flowctl.base.clock import SystemClock
 from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.model.states import CallStatus
 from flowctl.portable.celery.names import BEAT_TASK
-from tests.flows import NOW, item, route
+from tests.support.flows import NOW, item, route
 
 
 def test_short_calls_are_recorded_only_at_their_end() -> None:

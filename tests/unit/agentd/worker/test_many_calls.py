@@ -19,8 +19,8 @@ from agentd.worker.intake.pace import MeanDuration
 from agentd.worker.status_report import snapshot
 from flowctl.model.calls.pointers import Pointer
 from flowctl.model.networks.limits import PartitionLimit, Retry
-from tests import executor_harness
-from tests.flows import item, processor, route
+from tests.support import executor_harness
+from tests.support.flows import item, processor, route
 
 HEAD = """
 import asyncio, ctypes, logging, os, pathlib, threading, time

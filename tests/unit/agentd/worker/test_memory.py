@@ -11,8 +11,8 @@ import pytest
 from agentd.worker.call.routing import CallEnd, route_outcome
 from flowctl.base.clock import SystemClock
 from flowctl.model.states import CallStatus
-from tests import executor_harness
-from tests.flows import NOW, item, message, route
+from tests.support import executor_harness
+from tests.support.flows import NOW, item, message, route
 
 MIB = 1 << 20
 CODE = """

@@ -13,7 +13,7 @@ from flowctl.model.cluster.access import Account, Role
 from flowctl.model.cluster.placement import Create
 from flowctl.model.ids import RunId
 from flowctl.services.control import Control
-from tests import stores
+from tests.support import stores
 
 
 def test_executors_and_cancellations_do_not_wait_for_queues(

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests import executor_harness
-from tests.flows import item, route
+from tests.support import executor_harness
+from tests.support.flows import item, route
 
 WRITERS = {
     "buffer": "file = open('out', 'w')\ndef rows(n): file.write('kept')",

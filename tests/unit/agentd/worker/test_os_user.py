@@ -32,8 +32,8 @@ from flowctl.base.config.settings import load
 from flowctl.base.daemons.hardening import keep_capabilities
 from flowctl.errors import Denied, Misconfigured
 from flowctl.model.cluster.task_users import TaskUsers
-from tests.fleets import processor
-from tests.inbox import TIMEOUT
+from tests.support.fleets import processor
+from tests.support.inbox import TIMEOUT
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="missing the rights of root")
 NOBODY = "nobody"

@@ -13,7 +13,7 @@ from agentd.worker.executors.outcomes import (
     handle_frame,
 )
 from flowctl.base.clock import SystemClock
-from tests.flows import item, route
+from tests.support.flows import item, route
 
 CLOCK = SystemClock()
 DONE = {"content_type": "application/json", "duration": 0.25, "generator": False, "routes": None}

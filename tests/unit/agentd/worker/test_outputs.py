@@ -17,7 +17,7 @@ from flowctl.base.clock import SystemClock
 from flowctl.errors import BrokerUnavailable, PublishFailed
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.networks.nodes import ProcessorType
-from tests.flows import message, processor
+from tests.support.flows import message, processor
 
 TIMEOUT = 90.0
 

@@ -20,7 +20,7 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.networks.flow import PlugKind, Track
 from flowctl.model.networks.limits import Retry
 from flowctl.model.states import CallStatus
-from tests import flows
+from tests.support import flows
 
 
 @pytest.mark.parametrize("kind", ["killed", "memory", "MemoryError", "interrupted", "timeout"])

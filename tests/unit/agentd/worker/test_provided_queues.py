@@ -9,7 +9,7 @@ from flowctl.broker.base import QueueSpec
 from flowctl.errors import BrokerUnavailable
 from flowctl.model.cluster.access import Account, Role
 from flowctl.services.control import Control
-from tests.stores import NOON
+from tests.support.stores import NOON
 
 SPECS = [QueueSpec(name=name) for name in ("shop.a.b", "shop.a.b.dead")]
 

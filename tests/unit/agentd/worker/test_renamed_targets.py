@@ -16,7 +16,7 @@ from agentd.worker.call.routing import CallOutput, route_outcome
 from agentd.worker.executors.executor import call_head
 from flowctl.model.networks.flow import PlugSpec
 from flowctl.model.networks.naming import kept_name
-from tests.flows import NOW, item, message, outcome, plug, route
+from tests.support.flows import NOW, item, message, outcome, plug, route
 
 BEFORE = PlugSpec(source="parse.rows", target="report.sessions", argument="visits")
 AFTER = structs.replace(BEFORE, target="summary.sessions")

@@ -9,8 +9,8 @@ from agentd.worker.commit.replies import replies_from_record, replies_of
 from flowctl.model.calls.messages import Failure
 from flowctl.model.states import CallStatus
 from flowctl.services.calls.replies import is_whole
-from tests.flows import message, route
-from tests.stores import NOON, finished_commit
+from tests.support.flows import message, route
+from tests.support.stores import NOON, finished_commit
 
 
 def item(reply_to: str = "here") -> ActiveCall:

@@ -12,8 +12,8 @@ from flowctl.base.clock import boot_id
 from flowctl.broker.replies import TIMES, read_reply, reply_message
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.timing import WorkerTimes
-from tests.flows import message, route
-from tests.stores import NOON, finished_commit
+from tests.support.flows import message, route
+from tests.support.stores import NOON, finished_commit
 
 
 def timed_commit() -> Finished:

@@ -7,7 +7,7 @@ from agentd.runtime.failures import failure_of
 from agentd.worker.call.retries import next_attempt
 from flowctl.model.calls.messages import Failure
 from flowctl.model.networks.limits import Retry
-from tests.flows import message
+from tests.support.flows import message
 
 
 @pytest.mark.parametrize(

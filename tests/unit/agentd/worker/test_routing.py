@@ -11,7 +11,7 @@ from flowctl.model.ids import child_call_id
 from flowctl.model.networks.flow import PlugKind, Track
 from flowctl.model.networks.limits import Retry
 from flowctl.model.states import CallStatus
-from tests.flows import NOW, message, outcome, plug, route
+from tests.support.flows import NOW, message, outcome, plug, route
 
 SAVE = plug("parse.rows", "store.save")
 COUNT = plug("parse.rows", "count.up")

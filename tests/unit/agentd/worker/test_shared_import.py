@@ -14,7 +14,7 @@ from agentd.execution.identity import Identity
 from agentd.worker.executors.executor_setup import _shared_import_path
 from agentd.worker.executors.process import ProcessOptions
 from flowctl.model.networks.flow import Original, Source, SourceKind
-from tests.agent_transcript import make_assignment
+from tests.support.agent_transcript import make_assignment
 
 SOURCE = Source(kind=SourceKind.CODE, celery="shop")
 FORK = """

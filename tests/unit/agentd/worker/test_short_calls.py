@@ -20,9 +20,9 @@ from agentd.worker.intake.pace import MeanDuration
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import JSON
-from tests import executor_harness, previous_release
-from tests.flows import NOW, item, plug, route
-from tests.stores import finished_commit
+from tests.support import executor_harness, previous_release
+from tests.support.flows import NOW, item, plug, route
+from tests.support.stores import finished_commit
 
 CODE = """
 import time

@@ -1,7 +1,7 @@
 """When a worker that is to end does so."""
 
 from agentd.worker.shutdown import ACKNOWLEDGE_SECONDS, CUT_SECONDS, Shutdown
-from tests.executor_harness import Still
+from tests.support.executor_harness import Still
 
 
 def test_only_a_request_to_cut_short_limits_the_time_of_calls() -> None:

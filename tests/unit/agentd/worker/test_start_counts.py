@@ -17,8 +17,8 @@ from agentd.worker.commit.start_counts import MAX_STARTS, start_event
 from flowctl.base.clock import SystemClock
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
-from tests.flows import NOW, item, route
-from tests.stores import migrate
+from tests.support.flows import NOW, item, route
+from tests.support.stores import migrate
 
 TIMEOUT = 90.0
 

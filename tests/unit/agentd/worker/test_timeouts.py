@@ -7,7 +7,7 @@ from agentd.worker.call.streams import CREDITS, Stream
 from agentd.worker.executors.outcomes import from_timeout
 from flowctl.base.clock import SystemClock
 from flowctl.model.networks.flow import Source, SourceKind
-from tests.flows import NOW, item, route
+from tests.support.flows import NOW, item, route
 
 
 def test_program_timeout_suggests_flushing() -> None:

@@ -15,7 +15,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import CallStatus, DeploymentStatus, Desired
-from tests.flows import NET, RECORD, delivery, item, plug, processor, route, socket
+from tests.support.flows import NET, RECORD, delivery, item, plug, processor, route, socket
 
 INBOUND = plug("read.file", "parse.rows")
 FILL = plug("read.left", "parse.rows", argument="left")

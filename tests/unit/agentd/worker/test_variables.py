@@ -14,7 +14,7 @@ from flowctl.errors import Misconfigured, Refused
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.secret import Secret, SecretReference
 from flowctl.services.access import secret_keys
-from tests.agent_transcript import make_assignment
+from tests.support.agent_transcript import make_assignment
 
 PRIVATE = encryption.new_private_key()
 ENV = {"LEVEL": "debug", "API_KEY": SecretReference("api-key")}

@@ -5,7 +5,7 @@ from pathlib import Path
 
 from agentd.worker.inbox import Wakeup
 from flowctl.base.system import wakeup
-from tests.inbox import TIMEOUT
+from tests.support.inbox import TIMEOUT
 
 
 def test_main_loop_wakes_for_its_threads_and_for_the_agent(tmp_path: Path) -> None:

@@ -6,8 +6,8 @@ from agentd.worker.commit.commits import Commit
 from agentd.worker.commit.work_queue import MAX_BATCH, Round, WorkQueue
 from flowctl.base.clock import SystemClock
 from flowctl.model.calls.inputs import StoredInput
-from tests.flows import item, route
-from tests.stores import finished_commit, outgoing
+from tests.support.flows import item, route
+from tests.support.stores import finished_commit, outgoing
 
 OUTCOME = Commit(item(route()), finished_commit("c1"))
 

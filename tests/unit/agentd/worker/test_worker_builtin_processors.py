@@ -16,7 +16,7 @@ from flowctl.base.clock import SystemClock
 from flowctl.model.calls.joining import Slot
 from flowctl.model.networks.flow import Argument, PlugKind, Socket
 from flowctl.model.networks.nodes import Inline, InlineKind, ProcessorType
-from tests.flows import NOW, item, message, outcome, plug, processor, route, socket
+from tests.support.flows import NOW, item, message, outcome, plug, processor, route, socket
 
 BIG = plug("parse.rows", "big.take", route="big")
 BIG2 = plug("parse.rows", "copy.take", route="big")

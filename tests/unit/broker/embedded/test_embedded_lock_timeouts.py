@@ -12,8 +12,8 @@ from flowctl.base.clock import LEAST, within
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.embedded.broker import EmbeddedBroker
 from flowctl.errors import BrokerUnavailable
-from tests.earlier_delays import delay_in_broker
-from tests.inbox import TIMEOUT, outgoing
+from tests.support.earlier_delays import delay_in_broker
+from tests.support.inbox import TIMEOUT, outgoing
 
 
 @pytest.fixture

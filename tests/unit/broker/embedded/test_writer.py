@@ -12,8 +12,8 @@ import pytest
 from flowctl.base.clock import SystemClock
 from flowctl.broker.embedded.writer import Writer
 from flowctl.errors import BrokerUnavailable
-from tests.cluster import until
-from tests.inbox import TIMEOUT
+from tests.support.cluster import until
+from tests.support.inbox import TIMEOUT
 
 
 class Disk:

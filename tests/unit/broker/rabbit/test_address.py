@@ -12,7 +12,7 @@ from flowctl.broker.rabbit.connection import read_loss
 from flowctl.broker.rabbit.management.management import RabbitAccounts
 from flowctl.errors import BrokerUnavailable, Misconfigured
 from tests.servers.authority import Authority
-from tests.web_server import reply, web_server
+from tests.support.web_server import reply, web_server
 
 SECRET = "hunter2-canary"
 

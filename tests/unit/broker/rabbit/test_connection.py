@@ -8,7 +8,7 @@ from pika import URLParameters, exceptions
 from flowctl.broker.rabbit import connection
 from flowctl.broker.rabbit.connection import RabbitConnection, read_loss
 from flowctl.broker.rabbit.loop import Loop
-from tests.inbox import TIMEOUT
+from tests.support.inbox import TIMEOUT
 
 CLOSED = "ConnectionClosedByBroker:"
 

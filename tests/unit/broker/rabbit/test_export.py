@@ -8,7 +8,7 @@ import pytest
 from flowctl.broker.properties import to_properties
 from flowctl.broker.rabbit.amqp.codec import Delivered
 from flowctl.broker.rabbit.export import with_delay
-from tests.inbox import message
+from tests.support.inbox import message
 
 NOW = datetime(2026, 12, 20, 12, tzinfo=UTC)
 PLACE = b"\x07delayed\x10shop.price.total"

@@ -12,7 +12,7 @@ from threading import Event, Thread, get_ident
 import pytest
 
 from flowctl.broker.rabbit.amqp.io_loop import MAX_CANCELLED, IOLoop
-from tests.inbox import TIMEOUT
+from tests.support.inbox import TIMEOUT
 
 
 @pytest.fixture

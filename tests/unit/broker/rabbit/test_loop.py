@@ -11,7 +11,7 @@ import pytest
 
 from flowctl.broker.rabbit.loop import Loop, wait_for
 from flowctl.errors import BrokerUnavailable
-from tests.inbox import TIMEOUT
+from tests.support.inbox import TIMEOUT
 
 
 @pytest.fixture

@@ -8,8 +8,8 @@ from flowctl.broker.rabbit.publish import PendingMessage, PublishBatch, encode_m
 from flowctl.errors import BrokerUnavailable, PublishFailed
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.values import MAX_SENT
-from tests.inbox import message, outgoing
 from tests.servers.ports import free_port
+from tests.support.inbox import message, outgoing
 
 
 def test_messages_go_out_durable_and_with_their_ids() -> None:

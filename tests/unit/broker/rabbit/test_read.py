@@ -7,7 +7,7 @@ from flowctl.broker.rabbit.amqp.codec import Delivered
 from flowctl.broker.rabbit.publish import encode_messages
 from flowctl.broker.rabbit.read import parse_delivery, readable_message
 from flowctl.model.calls.messages import Message, Outgoing
-from tests.inbox import message
+from tests.support.inbox import message
 
 
 def parse_delivered(properties: dict[str, Any], body: bytes = b"1") -> Delivery | Broken:

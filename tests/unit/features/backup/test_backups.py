@@ -23,7 +23,7 @@ from flowctl.model.states import CallStatus, WorkerStatus
 from flowctl.services.control import Control, LazyBroker, open_control
 from flowctl.services.queues import queues
 from flowctl.state.requests.message_spool import MessageSpool
-from tests import stores
+from tests.support import stores
 
 QUEUE = "shop.parse.line"
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.command import Command
-from tests.screen import home, shop
+from tests.support.command import Command
+from tests.support.screen import home, shop
 
 
 @pytest.fixture

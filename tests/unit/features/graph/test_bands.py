@@ -10,7 +10,7 @@ from msgspec import structs
 
 from flowctl.features.graph.drawing.picture import PictureOptions, draw
 from flowctl.features.monitoring.rules.build import Graph
-from tests import drawings
+from tests.support import drawings
 
 INGEST = (
     "ingest fetch split read_page assemble classify submit poll keep_unclassified triage review"

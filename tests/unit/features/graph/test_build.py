@@ -4,7 +4,7 @@ from flowctl.features.graph.drawing.picture import PictureOptions, draw
 from flowctl.features.monitoring.rules.build import VertexKind, around, build
 from flowctl.features.monitoring.services import flow_graphs
 from flowctl.recipe.load.parse import parse
-from tests.drawings import R1, graph, overlay, read, topology_of
+from tests.support.drawings import R1, graph, overlay, read, topology_of
 
 RECIPE = """
 version: 1

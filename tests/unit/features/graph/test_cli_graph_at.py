@@ -9,8 +9,8 @@ import pytest
 
 from flowctl.services import operations
 from flowctl.services.networks import networks
-from tests.command import Command
-from tests.screen import home, shop
+from tests.support.command import Command
+from tests.support.screen import home, shop
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ from flowctl.output.render.calls.paths import hops
 from flowctl.planning import run_edges
 from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.services import operations
-from tests import stores
+from tests.support import stores
 
 app = App("docs")
 review = app.approval("review", int)

@@ -4,7 +4,7 @@ from flowctl.features.graph.drawing.cursor import Item, Side, at, cycle, in_orde
 from flowctl.features.graph.drawing.layout import Orient
 from flowctl.features.graph.drawing.minimap import minimap
 from flowctl.features.graph.drawing.picture import PictureOptions, draw
-from tests.drawings import R1, graph
+from tests.support.drawings import R1, graph
 
 
 def test_cursor_moves_from_a_card_to_its_edge_and_on():

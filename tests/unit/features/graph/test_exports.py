@@ -11,8 +11,8 @@ from flowctl.features.graph.drawing.layout import Orient
 from flowctl.features.graph.drawing.picture import PictureOptions, draw
 from flowctl.features.graph.drawing.svg import svg
 from flowctl.features.monitoring.rules.build import Edge, Graph, Vertex
-from tests.drawings import R1, graph, overlay
-from tests.needs import need_program
+from tests.support.drawings import R1, graph, overlay
+from tests.support.needs import need_program
 
 ODD = Graph(
     name='a "shop"',

@@ -12,7 +12,7 @@ from flowctl.features.graph.drawing.picture import Drawing, PictureOptions, draw
 from flowctl.features.graph.drawing.svg import svg
 from flowctl.features.monitoring.rules.build import Graph, VertexKind, build
 from flowctl.recipe.load.parse import parse
-from tests.drawings import R1, graph, topology_of
+from tests.support.drawings import R1, graph, topology_of
 
 GROUPS = {
     "http_in": "intake", "parse": "intake", "route": "intake",

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from flowctl.features.graph.drawing.picture import PictureOptions, draw
 from flowctl.features.monitoring.rules.build import VertexKind, build
 from flowctl.recipe.load.parse import parse
-from tests.drawings import topology_of
+from tests.support.drawings import topology_of
 
 RECIPE = """
 network: shop

@@ -13,8 +13,8 @@ from flowctl.features.monitoring.rules.build import VertexKind
 from flowctl.features.monitoring.rules.live import Overlay, PlugLive, ProcessorLive
 from flowctl.features.monitoring.services import flow_graphs
 from flowctl.recipe.load.parse import parse
-from tests.drawings import R1, graph, overlay, read, topology_of
-from tests.picture import Reader, Unreadable
+from tests.support.drawings import R1, graph, overlay, read, topology_of
+from tests.support.picture import Reader, Unreadable
 
 ROOT = Path(__file__).parents[4]
 RECIPES = sorted((ROOT / "recipes").glob("*/recipe.yaml"))

@@ -21,9 +21,9 @@ from flowctl.services import operations
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.records import retention
-from tests.screen import Home, shop
-from tests.screen import home as home_in
-from tests.stores import NOON, finished_commit
+from tests.support.screen import Home, shop
+from tests.support.screen import home as home_in
+from tests.support.stores import NOON, finished_commit
 
 PLUG = "parse.do-store.do"
 HOUR = 3600.0

@@ -9,8 +9,8 @@ from flowctl.features.graph.drawing.labels import Level
 from flowctl.features.graph.drawing.layout import Orient
 from flowctl.features.graph.drawing.picture import PictureOptions, draw, text
 from flowctl.features.graph.drawing.wrap import ROOM, cuts, lines, pieces, sheets, squeeze
-from tests.drawings import R1, graph, overlay
-from tests.picture import Reader
+from tests.support.drawings import R1, graph, overlay
+from tests.support.picture import Reader
 
 FAN = [f"s>w{n}" for n in range(14)] + [f"w{n}>t" for n in range(14)] + ["t>u", "u>v", "v>s"]
 

@@ -12,8 +12,8 @@ from flowctl.features.hosts.services import addresses, host_records
 from flowctl.features.hosts.services.addresses import HostAddress
 from flowctl.features.hosts.services.host_groups import members
 from flowctl.services.control import Control
-from tests import stores
-from tests.screen import home
+from tests.support import stores
+from tests.support.screen import home
 
 
 @pytest.fixture

@@ -24,9 +24,9 @@ from flowctl.features.hosts.services.ssh import Shell
 from flowctl.model.cluster.reports import SchedulerBeat
 from flowctl.services.control import Control, open_control
 from flowctl.state.schema import Schema
-from tests import stores
-from tests.command import Command
-from tests.screen import home
+from tests.support import stores
+from tests.support.command import Command
+from tests.support.screen import home
 
 H1 = HostAddress(address="ann@h1:2222", path="/srv/flowctl", key="/home/ann/key", agent="h1")
 SHARED_H1 = structs.replace(H1, key="", unconfirmed=("/srv/flowctl",))

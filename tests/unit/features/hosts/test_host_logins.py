@@ -14,8 +14,8 @@ from flowctl.base.config.settings import load
 from flowctl.errors import Misconfigured, Refused, Unavailable
 from flowctl.features.hosts.services import host_logins, host_passwords
 from flowctl.features.hosts.services.host_logins import HostFiles, PasswordRequest, PasswordStep
-from tests.needs import need_root
 from tests.servers.rabbitmq import PASSWORD
+from tests.support.needs import need_root
 
 STATE, BROKER = "postgresql://me:old@127.0.0.1:1/flow", "amqp://me:old@127.0.0.1:1/"
 

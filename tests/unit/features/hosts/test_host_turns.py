@@ -12,7 +12,7 @@ from flowctl.errors import TimedOut
 from flowctl.features.hosts.services import addresses, host_turns
 from flowctl.features.hosts.services.host_turns import HostLock
 from flowctl.features.hosts.services.ssh import Shell
-from tests.cluster import TIMEOUT, until
+from tests.support.cluster import TIMEOUT, until
 
 Locker = Callable[[str, str], HostLock]
 

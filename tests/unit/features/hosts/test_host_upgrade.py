@@ -24,8 +24,8 @@ from flowctl.features.hosts.services.host_install import HostOutcome, WheelSet
 from flowctl.features.hosts.services.wheels import Wheel
 from flowctl.model.states import DeploymentStatus, Desired
 from flowctl.services.control import Control
-from tests import stores
-from tests.fleets import START, agent, deployment
+from tests.support import stores
+from tests.support.fleets import START, agent, deployment
 
 OLD, NEW = "0.1.0-aaaaaaaa-0000", "0.2.0-bbbbbbbb-1111"
 SENT = WheelSet(own=Wheel(file="f.whl", content=b"", name="0.2.0-bbbbbbbb"), pip=None)
@@ -203,7 +203,7 @@ class Fleet:
 
 def healthy(fleet: Fleet) -> Any:
     """Wait for an agent that served two deployments before."""
-    from tests.screen import StillClock
+    from tests.support.screen import StillClock
 
     class Clock(StillClock):
         def monotonic(self) -> float:

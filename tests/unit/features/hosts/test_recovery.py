@@ -31,7 +31,7 @@ from flowctl.features.hosts.services.ssh import Shell
 from flowctl.model.cluster.backups import NIGHTLY, BackupRecord
 from flowctl.model.cluster.hosts import Host
 from flowctl.services.control import Control
-from tests.command import ROOT
+from tests.support.command import ROOT
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
 BUCKET = "s3://backups"

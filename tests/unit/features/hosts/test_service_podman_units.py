@@ -9,7 +9,7 @@ import pytest
 
 from flowctl.errors import Refused
 from flowctl.features.hosts.services import systemd_units
-from tests.systemd import complaints
+from tests.support.systemd import complaints
 
 DROP_IN = "flowctl-agentd.service.d/podman.conf"
 IMPLY_NO_NEW_PRIVILEGES = (

@@ -11,7 +11,7 @@ import pytest
 
 from flowctl.errors import Refused, Unavailable
 from flowctl.features.hosts.services.ssh import Shell, _SshProcess
-from tests.cluster import TIMEOUT, until
+from tests.support.cluster import TIMEOUT, until
 
 
 @pytest.mark.slow

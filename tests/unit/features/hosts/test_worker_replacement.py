@@ -12,7 +12,7 @@ from flowctl.errors import Refused
 from flowctl.features.hosts.services import worker_replacement
 from flowctl.model.states import DeploymentStatus, WorkerStatus
 from flowctl.services.control import Control
-from tests.fleets import agent, deployment, worker
+from tests.support.fleets import agent, deployment, worker
 
 PLACED = deployment("price.1", status=DeploymentStatus.RUNNING)
 

@@ -14,9 +14,9 @@ from flowctl.features.monitoring.services.task_loads import TaskMeter
 from flowctl.features.monitoring.text.overview import with_present_backlog
 from flowctl.model.cluster.charts import Chart, Series, Unit
 from flowctl.services.control import Control, open_control
-from tests.approvals import SOCKET, request
-from tests.command import Command
-from tests.stores import NOON, outgoing
+from tests.support.approvals import SOCKET, request
+from tests.support.command import Command
+from tests.support.stores import NOON, outgoing
 
 RECIPE = """
 version: 1

@@ -23,8 +23,8 @@ from flowctl.model.states import CallStatus
 from flowctl.services.calls import activity
 from flowctl.services.queues import queues
 from flowctl.state.calls import recent_failures
-from tests.database_work import work_of
-from tests.stores import NOON, apply, finished_commit, shop
+from tests.support.database_work import work_of
+from tests.support.stores import NOON, apply, finished_commit, shop
 
 PLUG = "parse.rows-store.save"
 FAILED = {"status": CallStatus.FAILED, "failure": Failure(type="ValueError", message="broken")}

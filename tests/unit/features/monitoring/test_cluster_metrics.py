@@ -23,8 +23,8 @@ from flowctl.model.cluster.access import Role, Token
 from flowctl.model.cluster.alerts import Alert
 from flowctl.model.networks.flow import Track
 from flowctl.services.control import Control
-from tests import stores
-from tests.needs import need
+from tests.support import stores
+from tests.support.needs import need
 
 FILES = Path(__file__).parents[4] / "docs" / "monitoring"
 Series = dict[tuple[str, ...], float]

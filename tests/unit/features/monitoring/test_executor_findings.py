@@ -2,7 +2,7 @@
 
 from flowctl.features.monitoring.rules.executor_findings import has_findings, of_executors
 from flowctl.model.cluster.fleet import CallReport, ForkReport
-from tests import fleets
+from tests.support import fleets
 
 
 def test_repeats_and_savings_are_summed_over_the_workers_of_a_processor() -> None:

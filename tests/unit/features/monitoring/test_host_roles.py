@@ -6,7 +6,7 @@ from flowctl.model.cluster.backups import NIGHTLY, BackupRecord
 from flowctl.model.cluster.hosts import Host
 from flowctl.model.cluster.servers import POSTGRES, PRIMARY, RABBITMQ, SILENT, STANDBY, Member
 from flowctl.services.control import Control
-from tests.stores import beat
+from tests.support.stores import beat
 
 
 def test_servers_schedulers_and_backups_are_shown_at_their_hosts(control: Control) -> None:

@@ -10,7 +10,7 @@ from flowctl.features.monitoring.services import servers, status
 from flowctl.model.cluster.alerts import Alert
 from flowctl.model.cluster.servers import ETCD, POSTGRES, RABBITMQ, SILENT, BrokerNode, Member
 from flowctl.services.control import Control
-from tests import scheduler_fixtures, stores
+from tests.support import scheduler_fixtures, stores
 
 clock = scheduler_fixtures.clock
 control = scheduler_fixtures.control

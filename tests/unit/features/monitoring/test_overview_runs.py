@@ -3,7 +3,7 @@
 from flowctl.features.monitoring.text import overview_runs
 from flowctl.model.listed_runs import ListedRun
 from flowctl.output.render.calls import run_lists
-from tests import stores
+from tests.support import stores
 
 
 def test_queued_runs_replace_the_note_that_none_is_open() -> None:

@@ -9,8 +9,8 @@ from flowctl.model.cluster.reports import Sample
 from flowctl.model.summaries import Trend
 from flowctl.services.calls import calls
 from flowctl.services.networks import sockets
-from tests import screen
-from tests.stores import NOON
+from tests.support import screen
+from tests.support.stores import NOON
 
 QUEUE = "shop.parse.do"
 

@@ -6,7 +6,7 @@ from flowctl.features.monitoring.services import doctor
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.networks.container import Container
 from flowctl.services.control import Control
-from tests import stores
+from tests.support import stores
 
 
 def test_an_agent_that_may_not_use_podman(control: Control) -> None:

@@ -13,7 +13,7 @@ from flowctl.features.monitoring.services import doctor
 from flowctl.services.control import Control, open_control
 from flowctl.services.maintenance import database
 from flowctl.state.backends import sqlite
-from tests.stores import migrate_home
+from tests.support.stores import migrate_home
 
 FREE_PAGES = 36
 """The position of their number in the header of the file."""

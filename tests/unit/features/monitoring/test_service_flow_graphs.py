@@ -29,8 +29,18 @@ from flowctl.model.summaries import Trend
 from flowctl.planning.health import Health
 from flowctl.services.control import Control, open_control
 from flowctl.services.queues import queues
-from tests.stores import NOON, apply, beat, call, finished_commit, message, migrate, outgoing, shop
-from tests.stores import hold as hold_calls
+from tests.support.stores import (
+    NOON,
+    apply,
+    beat,
+    call,
+    finished_commit,
+    message,
+    migrate,
+    outgoing,
+    shop,
+)
+from tests.support.stores import hold as hold_calls
 
 PLUG = "parse.rows-store.save"
 QUEUE = f"shop.{PLUG}"

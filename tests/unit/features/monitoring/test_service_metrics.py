@@ -11,7 +11,7 @@ from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.recipe.load.nodes import no_source
 from flowctl.services.control import Control
 from flowctl.services.networks import renaming
-from tests import stores
+from tests.support import stores
 
 
 def test_spans_before_the_first_value_are_unknown() -> None:

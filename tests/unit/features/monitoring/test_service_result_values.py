@@ -12,9 +12,9 @@ import pytest
 from flowctl.features.monitoring.services import result_values
 from flowctl.model.calls.calls import Event
 from flowctl.services.control import Control
-from tests.screen import Home, Screen, shop
-from tests.screen import home as home_in
-from tests.stores import NOON, finished_commit
+from tests.support.screen import Home, Screen, shop
+from tests.support.screen import home as home_in
+from tests.support.stores import NOON, finished_commit
 
 
 @pytest.fixture

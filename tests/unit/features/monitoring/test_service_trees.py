@@ -9,7 +9,7 @@ from flowctl.errors import InvalidInput, NotFound
 from flowctl.features.monitoring.services import trees
 from flowctl.model.summaries import TreeItem
 from flowctl.services.control import Control
-from tests import sample_cluster, screen
+from tests.support import sample_cluster, screen
 
 
 @pytest.fixture(scope="module")

@@ -11,7 +11,7 @@ from flowctl.model.networks.flow import NetworkSpec, SocketSpec, Source, SourceK
 from flowctl.model.networks.limits import Rate
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
-from tests import stores
+from tests.support import stores
 from tests.unit.services.test_service_blocked_messages import QUEUE, declare, look, serve
 
 CODE = Source(kind=SourceKind.CODE, code="def do(x): return x")

@@ -7,7 +7,7 @@ from flowctl.model.cluster.fleet import Resources
 from flowctl.model.cluster.hosts import Host
 from flowctl.model.states import AgentStatus
 from flowctl.services.control import Control
-from tests import scheduler_fixtures, stores
+from tests.support import scheduler_fixtures, stores
 from tests.unit.services.test_daemon_findings import column, sentences, start_scheduler
 
 clock = scheduler_fixtures.clock

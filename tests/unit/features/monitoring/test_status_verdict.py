@@ -9,7 +9,7 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.cluster.placement import Create
 from flowctl.model.states import AgentStatus, CallStatus
 from flowctl.services.control import open_control
-from tests import stores
+from tests.support import stores
 
 
 def test_a_recent_failure_without_a_dead_letter_is_not_called_no_problem(tmp_path: Path) -> None:

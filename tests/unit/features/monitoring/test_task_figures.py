@@ -23,9 +23,9 @@ from flowctl.model.cluster.queue_ages import oldest_arrival
 from flowctl.model.cluster.reports import Sample
 from flowctl.model.states import CallStatus, Desired
 from flowctl.services.cluster import socket_pauses
-from tests import sample_applications, screen, stores
-from tests.sample_applications import FAILING, HEAVY, UNUSED
-from tests.stores import NOON
+from tests.support import sample_applications, screen, stores
+from tests.support.sample_applications import FAILING, HEAVY, UNUSED
+from tests.support.stores import NOON
 
 
 @pytest.fixture

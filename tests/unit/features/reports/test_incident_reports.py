@@ -22,8 +22,8 @@ from flowctl.model.states import CallStatus
 from flowctl.services.access import contexts, secret_values
 from flowctl.services.control import Control, LazyBroker, open_control
 from flowctl.services.queues import queues
-from tests import stores
-from tests.screen import Home, home, shop
+from tests.support import stores
+from tests.support.screen import Home, home, shop
 
 SECRETS = {
     place: f"{place}-7f3a9c"

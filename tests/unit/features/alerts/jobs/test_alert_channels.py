@@ -24,13 +24,13 @@ from flowctl.model.calls.call_events import Mark
 from flowctl.model.cluster.alerts import Alert, AlertChange
 from flowctl.services.control import Control
 from flowctl.services.records import stream
-from tests.cluster import until
 from tests.servers.authority import Authority
 from tests.servers.ports import free_port
 from tests.servers.smtp import smtp_server
-from tests.stores import NOON
+from tests.support.cluster import until
+from tests.support.stores import NOON
+from tests.support.web_server import WebServer, reply, web_server
 from tests.unit.features.monitoring.test_members import installed
-from tests.web_server import WebServer, reply, web_server
 
 pytestmark = pytest.mark.filterwarnings("ignore:Session.login_data is deprecated")
 OK = reply(200, b"ok")

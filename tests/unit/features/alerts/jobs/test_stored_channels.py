@@ -21,6 +21,7 @@ from flowctl.output.presenters import kinds
 from flowctl.services.access import secret_values
 from flowctl.services.control import Control
 from flowctl.state.backends.postgres import PostgresDriver
+from tests.support.web_server import WebServer, reply, web_server
 from tests.unit.features.alerts.jobs.test_alert_channels import (
     OK,
     SECRET,
@@ -30,7 +31,6 @@ from tests.unit.features.alerts.jobs.test_alert_channels import (
     texts,
     titles,
 )
-from tests.web_server import WebServer, reply, web_server
 
 BEGAN = "CRITICAL: database-down began: database"
 ENDED = "database-down ended: database"

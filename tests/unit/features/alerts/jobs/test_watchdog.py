@@ -12,10 +12,10 @@ from flowctl.model.states import AgentStatus
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.leader.snapshot import SnapshotReader
-from tests import stores
+from tests.support import stores
+from tests.support.web_server import WebServer, reply, web_server
 from tests.unit.features.alerts.jobs.test_alert_channels import OK, Leader
 from tests.unit.features.alerts.jobs.test_stored_channels import Scheduler, fail_for
-from tests.web_server import WebServer, reply, web_server
 
 TOKEN = "hunter2hunter2hunter2"
 

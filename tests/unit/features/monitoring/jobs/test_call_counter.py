@@ -21,7 +21,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 from flowctl.services.records import commit_events
 from flowctl.state.records.events import Events
-from tests.stores import call, finished_commit
+from tests.support.stores import call, finished_commit
 
 PLACE = ("shop", "parse")
 TASK = ("shop", "parse.rows")

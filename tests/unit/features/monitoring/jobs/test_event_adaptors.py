@@ -25,7 +25,7 @@ from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.leader.snapshot import SnapshotReader
 from tests.servers.ports import free_port
-from tests.stores import NOON, finished_commit
+from tests.support.stores import NOON, finished_commit
 
 
 class Hook(HTTPServer):

@@ -23,7 +23,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 from flowctl.services.records import stream
 from flowctl.services.records.stream import EventFilter
-from tests.stores import NOON, finished_commit
+from tests.support.stores import NOON, finished_commit
 
 RUN, ROOT, CHILD = "a" * 32, "1" * 32, "2" * 32
 TRACE, CALLER = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"

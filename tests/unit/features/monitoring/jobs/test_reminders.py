@@ -11,7 +11,7 @@ from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.leader.snapshot import SnapshotReader
 from flowctl.services.queues import queues
-from tests.stores import outgoing
+from tests.support.stores import outgoing
 
 DEAD = "shop.parse.rows.dead"
 

@@ -19,7 +19,7 @@ from flowctl.portable.celery.entries import DELETED, Entry
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.leader.snapshot import SnapshotReader
 from flowctl.services.networks import renaming
-from tests import stores
+from tests.support import stores
 
 SENT = ("parse.tick", "store.save")
 

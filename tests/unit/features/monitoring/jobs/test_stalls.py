@@ -26,7 +26,7 @@ from flowctl.model.states import CallStatus, DeploymentStatus, Desired, WorkerSt
 from flowctl.services.control import Control
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.leader.snapshot import Snapshot, SnapshotReader
-from tests import stores
+from tests.support import stores
 
 QUEUE = "shop.parse.rows"
 CALL = "0123456789abcdef"

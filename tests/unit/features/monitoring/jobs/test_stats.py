@@ -8,8 +8,8 @@ from flowctl.model.cluster.fleet import Resources
 from flowctl.model.states import AgentStatus, CallStatus, Desired, ProcessorStatus
 from flowctl.services.leader.flow_cache import FlowCache
 from flowctl.services.leader.snapshot import SnapshotReader
-from tests import stores
-from tests.fleets import agent, deployment, fleet, processor, worker
+from tests.support import stores
+from tests.support.fleets import agent, deployment, fleet, processor, worker
 
 
 def test_queue_depths_are_sampled():
