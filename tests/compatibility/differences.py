@@ -37,13 +37,13 @@ def of_release(version: str) -> list[Difference]:
 
 def apply(folder: Path, differences: Iterable[Difference]) -> list[str]:
     """Make the edits, and return the options of pytest for the omissions."""
-    options = []
+    omitted = []
     for difference in differences:
         for edit in difference.edits:
             text = (folder / edit.file).read_text()
             assert edit.old in text, f"{edit.file} lacks {edit.old!r}"
             (folder / edit.file).write_text(text.replace(edit.old, edit.new))
 
-        for name in difference.omits:
-            options.append(f"--deselect={name}" if "::" in name else f"--ignore={name}")
-    return options
+        omitted += difference.omits
+
+    return [f"--deselect={name}" if "::" in name else f"--ignore={name}" for name in omitted]

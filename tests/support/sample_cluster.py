@@ -159,6 +159,7 @@ def _workers(control: Control) -> None:
     control.store.fleet.place(steps, term=None)
     for number, (network, name, agent, slots) in enumerate(where):
         failed = name == "mail"
+        busy = slots if name == "enrich" else slots - 1  # enrich has the backlog
         status = DeploymentStatus.ERROR if failed else DeploymentStatus.RUNNING
         reason = "ImportError: no module smtp" if failed else ""
         control.store.fleet.report(f"{name}.deploy1", network, status, reason)
@@ -166,7 +167,7 @@ def _workers(control: Control) -> None:
             WorkerBeat(
                 name=f"{agent}.{network}.{name}.worker.1", deployment=f"{name}.deploy1",
                 agent=agent, network=network, processor=name, pid=4000 + number, executors=slots,
-                busy=max(0, slots - 1), restarts=5 * failed, cpu_percent=12.5 * slots,
+                busy=busy, restarts=5 * failed, cpu_percent=12.5 * slots,
                 memory=120 * 2**20 + number * 2**22, commit="", reason=reason,
                 status=WorkerStatus.FAILED if failed else WorkerStatus.RUNNING,
             )
