@@ -67,7 +67,7 @@ check: $(VENV)/.installed-dev  ## Check format, lint, import rules and types
 	@report=$$($(BIN)/lint-imports --no-logo 2>&1) || { echo "$$report"; exit 1; }; echo "$$report" | grep '^Contracts:'
 	$(BIN)/mypy
 
-PART := slow oldest
+PART := slow
 PARALLEL_PARTS = $(filter-out oldest hosts libraries,$(PART))
 test-slow: $(VENV)/.installed-dev  ## Run all other tests (PART="kills ssh" selects parts; see tests/README.md)
 	@$(SUBMAKE) --keep-going $(patsubst %,.%-tests,$(filter oldest hosts libraries,$(PART))) $(if $(PARALLEL_PARTS),.slow-tests)
@@ -89,7 +89,7 @@ OLDEST_COCKPIT := $(patsubst %,tests/tui/test_tui_%.py,basics keyboard textual_i
 
 .slow-tests:
 	@sh .ci/servers slow || true
-	$(PY) $(PYTEST) -n $(PROCESSES) $(addprefix --part ,$(PARALLEL_PARTS)) $(SLOW_OPTIONS)
+	$(PY) $(PYTEST) -n $(PROCESSES) $(addprefix --part ,$(PARALLEL_PARTS))
 
 NEWEST := $(VENV)-newest
 # Under Python 3.15, hypothesis warns of its own random generator.

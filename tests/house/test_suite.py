@@ -5,7 +5,6 @@ import re
 import shutil
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -101,14 +100,6 @@ def test_each_main_use_is_a_test() -> None:
 
 
 @pytest.mark.slow
-def test_a_test_that_ci_would_omit_after_its_own_change_is_refused(suite: Path) -> None:
-    write(suite, {"tests/unit/test_far.py": SUITE["tests/unit/test_ssh.py"]})
-    done = run(suite)
-    assert done.returncode != 0
-    assert 'add tests/unit/test_far.py to CODE_OF_PARTS["ssh"]' in done.stderr
-
-
-@pytest.mark.slow
 def test_a_quick_test_that_is_not_fast_is_named(suite: Path) -> None:
     waiting = """
 import pytest, threading
@@ -122,28 +113,6 @@ def test_marked(): threading.Event().wait(1.2)
     done = run(suite, "-n", "1")
     named = re.findall(r"^ +[.\d]+ s  (\S+)$", done.stdout, re.MULTILINE)
     assert named == ["tests/unit/test_waits.py::test_unmarked"]
-
-
-@pytest.mark.slow
-def test_after_the_deadline_no_test_starts_and_the_rest_is_named(suite: Path) -> None:
-    passing_time = "def test_takes_hours(request): request.config.option.deadline -= 7200\n"
-    write(suite, {"tests/acceptance/test_a.py": passing_time})
-    options = ["--part=daemons", "--part=long", f"--deadline={time.time() + 3600}"]
-    done = run(suite, *options, ci="true")
-    assert done.returncode == 0
-    assert passed(done.stdout) == ["test_takes_hours"]
-    assert done.stdout.splitlines()[-3:] == [
-        "Left out:",
-        "      2 tests: no time was left for tests/acceptance/test_b.py",
-        "      1 test: no time was left for tests/unit/test_a.py",
-    ]
-
-
-@pytest.mark.slow
-def test_the_seed_selects_the_first_file_after_the_longest_parts(suite: Path) -> None:
-    orders = [passed(run(suite, "--part=slow", f"--order-seed={seed}").stdout) for seed in "aab"]
-    assert orders[0] == orders[1]
-    assert sorted(orders[1:]) == [SLOW, [SLOW[0], *SLOW[3:], *SLOW[1:3]]]
 
 
 @pytest.mark.slow

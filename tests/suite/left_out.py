@@ -1,6 +1,6 @@
 """Ends a run with the tests that were skipped and the command that supplies what they need.
 
-In CI a skipped test fails, unless the deadline of the run has passed.
+In CI a skipped test fails.
 """
 
 from __future__ import annotations
@@ -11,7 +11,6 @@ from collections.abc import Generator
 
 import pytest
 
-from tests.suite.deadline import NO_TIME_LEFT
 from tests.support.needs import SEPARATOR
 
 
@@ -51,7 +50,7 @@ def pytest_unconfigure(config: pytest.Config) -> None:
 def _fail_in_ci(report: pytest.TestReport | pytest.CollectReport) -> None:
     if not report.skipped or hasattr(report, "wasxfail"):
         return
-    if os.environ.get("CI") and not _reason(report).startswith(NO_TIME_LEFT):
+    if os.environ.get("CI"):
         report.longrepr = f"CI must run every test, but this one was skipped: {_reason(report)}"
         report.outcome = "failed"
 

@@ -14,7 +14,6 @@ Each test is in exactly one part. The first rule that applies decides:
 from __future__ import annotations
 
 import faulthandler
-from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import Path
 
@@ -34,29 +33,11 @@ SLOW_PARTS = {
     "long": "the other tests that take long or need a further program",
 }
 """In the order in which they run: short tests come last, so that parallel processes end together."""
-LONGEST_PARTS = ("ssh", "containers", "kills")
-"""Their files take minutes each."""
 ON_REQUEST = {
     "hosts": "clusters on bare hosts and in `make faults`, which take long and need an idle machine",
     "libraries": "forks after the import of large packages, which are downloaded",
 }
 """The parts that `slow` does not include."""
-CODE_OF_PARTS = {
-    "ssh": (
-        "flowctl/*host*", "flowctl/*upgrade*", "systemd/*", "flowctl/*ssh*", "flowctl/cli/*",
-        "flowctl/services/networks/*", "flowctl/services/sources/*",
-        "flowctl/state/migrations/*", "flowctl/state/schema.py", "flowctl/state/db/old_processes.py",
-        "tests/*ssh*", "tests/acceptance/test_host*", "tests/support/remote_hosts.py", "tests/support/previous_release.py",
-        "recipes/webshop/*", "docs/guides/ci.md", "tests/support/pipelines.py",
-    ),
-    "containers": (
-        "*contain*", "*image*", "*podman*", "*docker*", "*compose.*", "Containerfile",
-        "agentd/environments.py", "agentd/execution/*", "agentd/supervisor/*", "agentd/worker/executors/*",
-        "tests/servers/standins.py", "tests/servers/debian_packages.py",
-    ),
-    "oldest": ("flowctl/*", "agentd/*", "schedulerd/*", "tests/unit/*", "tests/tui/*"),
-}  # fmt: skip
-"""CI runs these parts only if such a file has changed since the last release. `*` matches `/` too."""
 QUICK_LIMIT = 120
 """Seconds after which a quick test fails."""
 _TIME_LIMITS = {QUICK: QUICK_LIMIT, "hosts": 2700}
@@ -119,8 +100,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     """Keep the requested parts, and give each test its time limit and its process."""
     requested = _requested_parts(config)
     parts = {item: part_of(item) for item in items}
-    for item, part in parts.items():
-        _check_code_of_part(item, part)
     config.hook.pytest_deselected(items=[item for item in items if parts[item] not in requested])
     items[:] = [item for item in items if parts[item] in requested]
 
@@ -175,13 +154,6 @@ def main_uses() -> frozenset[str]:
     """Return the names in `main_uses.txt`."""
     lines = Path(__file__).with_name("main_uses.txt").read_text().splitlines()
     return frozenset(line for line in lines if line and not line.startswith("#"))
-
-
-def _check_code_of_part(item: pytest.Item, part: str) -> None:
-    """Refuse a test whose own change would not make CI run it."""
-    patterns = CODE_OF_PARTS.get(part)
-    if patterns and not any(fnmatchcase(_file(item), pattern) for pattern in patterns):
-        raise pytest.UsageError(f'add {_file(item)} to CODE_OF_PARTS["{part}"] in {__file__}')
 
 
 def _file(item: pytest.Item) -> str:
