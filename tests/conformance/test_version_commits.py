@@ -68,6 +68,19 @@ def test_a_return_to_an_applied_commit_causes_a_warning(me: Control) -> None:
     assert reviewed(me, 1, allow_older=True).warnings == reviewed(me, 3).warnings == ()
 
 
+def test_only_the_files_of_a_stable_version_are_a_rollback(me: Control) -> None:
+    deploy(me, 1)
+    rollout = applying.apply(me, canaries.with_canary(me, reviewed(me, 2), 10)).rollout
+    assert rollout
+    canaries.withdraw(me, rollout, "worse")
+    deploy(me, 5)
+
+    assert "is older than" in reviewed(me, 3, code=1).warnings[-1]
+    for code, concurrency in ((2, 1), (1, 2)):
+        with pytest.raises(Refused, match="is older"):
+            reviewed(me, 3, code, concurrency)
+
+
 @pytest.mark.parametrize(("planned_code", "other_code"), [(2, 3), (2, 1), (1, 3)])
 def test_a_commit_between_plan_and_apply_is_a_conflict(
     me: Control, planned_code: int, other_code: int

@@ -52,6 +52,11 @@ def of_copy(
     return _with_state(spec, present, _scheduled_sockets(spec, paused=False) - running)
 
 
+def comparable(spec: NetworkSpec, other: NetworkSpec) -> NetworkSpec:
+    """Return a network with the scaling of another one, and all schedules paused, to compare it."""
+    return _with_state(spec, other, _scheduled_sockets(spec, paused=False))
+
+
 def _with_state(spec: NetworkSpec, present: NetworkSpec, paused: set[str]) -> NetworkSpec:
     known = {processor.name: processor for processor in present.processors}
     processors = tuple(

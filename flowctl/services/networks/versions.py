@@ -161,6 +161,16 @@ def spec(control: Control, version_address: VersionAddress) -> NetworkSpec | Non
     )
 
 
+def specs(control: Control, network: str) -> Iterator[tuple[Entry, NetworkSpec]]:
+    """Yield the versions in which a network existed, with their recipes, newest first."""
+    recipe = spec(control, VersionAddress(network))
+    for page in pages(control, network):
+        for entry in page:
+            if recipe:
+                yield entry, recipe
+            recipe = _without(network, recipe, [entry])
+
+
 def spec_at(control: Control, network: str, moment: datetime) -> tuple[NetworkSpec | None, int]:
     """Return the recipe that a network had at a moment, and its version.
 
