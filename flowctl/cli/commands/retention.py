@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from flowctl.base.text.formatting import duration, first_of, plural, size
 from flowctl.cli.frame import given_network
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import print_message, show_table
+from flowctl.cli.frame.output import print_message, show_table, warn_ignored
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import Denied, InvalidInput, Refused
@@ -162,8 +162,11 @@ def _age(setting: str) -> tuple[str, float]:
 
 
 def _keep_all(session: Session, control: Control, ages: Mapping[str, float]) -> None:
-    if ages:
+    if any(age != retention.kept_seconds(control, kind) for kind, age in ages.items()):
         given_network.refuse_for_all(session, "gc --keep")
+    elif ages and session.flags.network:
+        warn_ignored(session.flags, {f"-n {session.flags.network}": True}, "on `gc --keep`")
+
     for kind, age in ages.items():
         _keep(session, control, kind, age)
 

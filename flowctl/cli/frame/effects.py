@@ -111,7 +111,7 @@ EFFECTS = {
         Changes.SELECTED,
         Network.UNUSED,
         listing="alerts test, host install|upgrade|passwd|remove",
-        document="library delete, alerts set-channel|rm-channel, context use|rm, token rm, "
+        document="library delete, alerts set|set-channel|rm-channel, context use|rm, token rm, "
         "agent drain|resume|stop|rm, user passwd|delete|rm, "
         "resident settle|passwd|halt|timer|backup|leave",
         text="service install|uninstall",
@@ -120,7 +120,7 @@ EFFECTS = {
         Changes.ALL,
         Network.UNUSED,
         listing="host recover",
-        document="alerts set, recover, db drop, store set",
+        document="recover, db drop, store set",
         text="down",
     ),
 }

@@ -8,6 +8,7 @@ import typer
 
 from flowctl.base import exit_codes
 from flowctl.base.text.formatting import plural
+from flowctl.cli.frame import given_network
 from flowctl.cli.frame.lazy import ListGroup, command_app
 from flowctl.cli.frame.output import emit, print_message, show_done, show_table
 from flowctl.cli.frame.parameters import Watch
@@ -73,8 +74,12 @@ def set_(
     """Replace the custom alert rules; an empty file restores the defaults."""
     session = session_of(ctx)
     rules_text = read_text(file)
+    source = "stdin" if file == "-" else file
+    selected = session.flags.network
     with session.control() as control:
-        effective_rules = service.write(control, rules_text, "stdin" if file == "-" else file)
+        if selected and service.changes_others(control, selected, rules_text, source):
+            given_network.refuse_for_all(session, "alerts set")
+        effective_rules = service.write(control, rules_text, source)
     enabled = [rule for rule in effective_rules if rule.enabled]
     summary = f"{plural(len(enabled), 'rule')} enabled"
     show_done(session.flags, "rules", "alerts", summary, {"rules": [rule.name for rule in enabled]})

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from flowctl.errors import Malformed, Misconfigured, NotFound, TimedOut, Unavailable
 from flowctl.features.alerts.rules.alert_rules import FILE, NO_PROGRESS, rules_of
+from flowctl.model.addresses import address_prefix
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.alerts import Alert, ChannelQuery, ChannelReport, ChannelResult, Rule
 from flowctl.model.cluster.requests import RequestKind
@@ -68,14 +69,24 @@ def write(control: Control, rules_text: str, file: str = FILE) -> tuple[Rule, ..
         Malformed: the text is invalid; nothing is changed.
     """
     control.may_write()
-    try:
-        effective_rules = rules_of(rules_text, file)
-    except Misconfigured as error:
-        raise Malformed(error.message, remedy=error.remedy) from error
+    effective_rules = _parse(rules_text, file)
     control.store.alerts.write(rules_text)
     changed = "the default rules" if not rules_text.strip() else f"{len(effective_rules)} rules"
     change_log.note(control, "alerts", "flowctl alerts set", ("alerts",), changed)
     return effective_rules
+
+
+def changes_others(control: Control, network: str, rules_text: str, file: str) -> bool:
+    """Return whether `write` would change a rule that may concern another network than this one."""
+    changed = set(rules(control)) ^ set(_parse(rules_text, file))
+    return not all(rule.objects.startswith(address_prefix(network)) for rule in changed)
+
+
+def _parse(rules_text: str, file: str) -> tuple[Rule, ...]:
+    try:
+        return rules_of(rules_text, file)
+    except Misconfigured as error:
+        raise Malformed(error.message, remedy=error.remedy) from error
 
 
 def try_channels(control: Control, pattern: str = "") -> tuple[ChannelResult, ...]:
