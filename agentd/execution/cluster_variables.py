@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 
-from flowctl.base.config.cluster_use import OLD_SENDER_GUARD
+from flowctl.base.config.cluster_use import OLD_SENDER_GUARD, PARENT_IN_PRODUCTION
 from flowctl.base.config.contexts import DEFAULT
 from flowctl.base.config.settings import Settings, known_contexts, load, redact
 from flowctl.base.text import environments
@@ -64,13 +64,15 @@ def for_processor(
     return dict(offered) if not is_isolated and _SELECTING.isdisjoint(declared) else {}
 
 
-def of_environment(network: str) -> dict[str, str]:
+def of_environment(network: str, environment: str) -> dict[str, str]:
     """Return the variables that keep all senders in a task in the environment of its network.
 
     They replace declared ones: a developer's `.env` must not redirect the tasks of production.
     """
-    if environment := environments.environment_of(network):
+    if environment:
         return dict([(environments.VARIABLE, environment), OLD_SENDER_GUARD])
+    if environments.environment_in_name(network):
+        return {environments.VARIABLE: environments.PRODUCTION, PARENT_IN_PRODUCTION: network}
     return {environments.VARIABLE: environments.PRODUCTION}
 
 

@@ -13,7 +13,6 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from flowctl.base.text.environments import environment_of
 from flowctl.errors import NotFound, SchemaMismatch, StateUnavailable
 from flowctl.portable.tasks.lasting_folder import IN_HOME
 from flowctl.services.control import Control
@@ -79,7 +78,7 @@ def _create(control: Control, folder: Path, link: Path) -> None:
     existing = {network.id for network in control.store.flows.networks()}
     with suppress(FileExistsError):  # by the build of another processor
         is_left = link.is_symlink() and link.is_dir() and link.readlink().name not in existing
-        if is_left and not environment_of(link.name):
+        if is_left and not control.store.environments.of(link.name):
             folder.symlink_to(link.resolve().name)
         else:
             folder.mkdir()

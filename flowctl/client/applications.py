@@ -26,7 +26,7 @@ from flowctl.base.config.dev_instances import sender_settings
 from flowctl.base.forking import Lock
 from flowctl.base.text.environments import (
     apply_command,
-    environment_of,
+    environment_in_name,
     in_environment,
     original_of,
 )
@@ -43,6 +43,7 @@ from flowctl.portable.celery.names import (
 )
 from flowctl.services.control import current_revision
 from flowctl.services.networks.sockets import of_applications
+from flowctl.services.object_names import environment_of
 from flowctl.services.outages import LastKnown, needing_database
 
 _REPORT_TIMEOUT = 30.0
@@ -75,6 +76,8 @@ class ApplicationCluster(ABC, Generic[App]):
         self._session: ClientSession | None = None
         self._last = LastKnown[_Applied]()
         """Has one answer, under the name of the framework."""
+        self._production: set[str] = set()
+        """The networks of that answer that are no copies."""
         self._report_due = 0.0
         """When the wait for reports ends; a process waits only once."""
 
@@ -133,8 +136,7 @@ class ApplicationCluster(ABC, Generic[App]):
 
     def applied_networks(self) -> set[str]:
         """Return the networks of all applications in the sender's environment."""
-        environment = self.session.settings.environment_name
-        return {name for name in self._networks() if environment_of(name) == environment}
+        return set(filter(self._is_in_environment, self._networks()))
 
     def sockets(self, app: App, task: str = "") -> dict[str, Socket]:
         """Return the sockets of an application by name; raises as `network` does."""
@@ -172,7 +174,7 @@ class ApplicationCluster(ABC, Generic[App]):
         if named or os.environ.get("FLOWCTL_NETWORK"):
             return
         if not _needs_report(
-            self._by_original(self._networks()), app_name, original_of(parent), task
+            self._by_original(self._networks()), app_name, self._original(parent), task
         ):
             return
         from flowctl.base.system.polling import poll  # few senders need it
@@ -183,7 +185,7 @@ class ApplicationCluster(ABC, Generic[App]):
             applied = self._read(None)  # a report changes no revision
             self._last.answers[self.framework] = applied
             networks = self._by_original(applied.networks)
-            if not _needs_report(networks, app_name, original_of(parent), task):
+            if not _needs_report(networks, app_name, self._original(parent), task):
                 return
 
     def _apply_command(self) -> str:
@@ -191,12 +193,18 @@ class ApplicationCluster(ABC, Generic[App]):
 
     def _by_original(self, networks: Applications) -> Applications:
         """Return the networks of the sender's environment, by their names in production."""
-        environment = self.session.settings.environment_name
         return {
-            original_of(name): sockets
+            self._original(name): sockets
             for name, sockets in networks.items()
-            if environment_of(name) == environment
+            if self._is_in_environment(name)
         }
+
+    def _is_in_environment(self, network: str) -> bool:
+        environment = "" if network in self._production else environment_in_name(network)
+        return environment == self.session.settings.environment_name
+
+    def _original(self, network: str) -> str:
+        return original_of(network) if self.session.settings.environment_name else network
 
     def _choose(self, networks: Applications, app: App, task: str) -> str:
         named, app_name = self.names(app)
@@ -214,7 +222,7 @@ class ApplicationCluster(ABC, Generic[App]):
             remedy = f"run `{self._apply_command()} MODULE`, or check `flowctl config view`"
             message = f"no {self.framework.title()} application is applied in {where}; {remedy}"
             raise NotFound("network", named, message=message, remedy=remedy)
-        chosen = self._choose_by_task(networks, app_name, original_of(parent), task)
+        chosen = self._choose_by_task(networks, app_name, self._original(parent), task)
         return in_environment(chosen, environment)
 
     def _choose_by_task(self, networks: Applications, app_name: str, parent: str, task: str) -> str:
@@ -259,6 +267,7 @@ class ApplicationCluster(ABC, Generic[App]):
             return known._replace(until=until)
         networks = of_applications(control, self.framework)
         shared = {network: _shared_of(sockets) for network, sockets in networks.items()}
+        self._production = {name for name in networks if not environment_of(control, name)}
         return _Applied(until, revision, networks, shared)
 
 

@@ -186,8 +186,10 @@ class ClientSession(ProcessBound):
         with ExitStack() as opening:
             control = opening.enter_context(open_control(self.settings, name="flowctl-client"))
             database.make_ready(control, allow_older=True)
+            control = control.in_environment()
+            control.visible_names()  # read now: a send needs them, also in an outage
             self._connections = opening.pop_all()
-        return control.in_environment().for_user("python")
+        return control.for_user("python")
 
     def close(self) -> None:
         """Close the connections; sent calls continue."""

@@ -123,6 +123,11 @@ class Control:
         limits = self.token.networks if self.token else self.originals
         return environments.narrowed(limits, self.environment)
 
+    def visible_names(self) -> tuple[str, ...]:
+        """Return `networks` for `covers`, without production that is named like the environment."""
+        marked = self.store.environments.last_marked() if self.environment else ()
+        return (*self.networks, *(environments.EXCEPT + name for name in marked))
+
     def in_environment(self, name: str | None = None) -> Control:
         """Return this control for an environment, by default that of its settings.
 
@@ -139,7 +144,7 @@ class Control:
     def without_copies(self) -> Control:
         """Return this control for the networks that production has or had; it finds no new one."""
         known = self.store.erasure.known_networks() - {""}
-        originals = tuple(sorted(name for name in known if not environments.environment_of(name)))
+        originals = tuple(sorted(name for name in known if not self.store.environments.of(name)))
         if len(originals) == len(known):
             return self
         originals = originals or ("~",)  # no limits would mean all networks
@@ -185,7 +190,7 @@ class Control:
             return self.lazy_broker.enter()
         from flowctl.broker.network_scope import ScopedBroker
 
-        return cast("Broker", ScopedBroker(self.lazy_broker.enter(), self.networks))
+        return cast("Broker", ScopedBroker(self.lazy_broker.enter(), self.visible_names()))
 
     def limits(self) -> tuple[str, ...]:
         """Return the limits of the token or account within the environment; empty means all."""
@@ -241,7 +246,7 @@ class Control:
 
     def _check_environment(self, networks: Sequence[str]) -> None:
         for network in networks if self.environment else ():
-            if (other := environments.environment_of(network)) != self.environment:
+            if (other := environments.environment_in_name(network)) != self.environment:
                 raise Denied(
                     f"environment {self.environment} is selected, but this concerns "
                     f"{network or 'the whole cluster'}",
@@ -250,6 +255,9 @@ class Control:
 
     def _check_right(self, right: Right, networks: Sequence[str]) -> None:
         self._check_environment(networks)
+        # No query for each message: the store of an environment finds no socket of production.
+        for network in networks if self.environment and right is not Right.SEND else ():
+            self.store.environments.check_free(network)
         self._check_login(right, networks)
 
     def _check_login(self, right: Right, networks: Sequence[str]) -> None:

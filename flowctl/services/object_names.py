@@ -11,10 +11,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from flowctl.base.config.settings import LINE
 from flowctl.base.text.environments import (
     apply_command,
-    environment_of,
     in_environment,
     no_copy,
-    originals_first,
 )
 from flowctl.base.text.formatting import first_of
 from flowctl.errors import FlowError, InvalidInput, NotFound
@@ -77,9 +75,14 @@ def words(control: Control, network: str = "") -> Words:
     return OF_APPS if control.store.sockets.are_apps(network) else OF_RECIPES
 
 
+def environment_of(control: Control, network: str) -> str:
+    """Return the environment of a network; empty for production."""
+    return control.store.environments.of(network)
+
+
 def missing_network(control: Control, name: str, near: str) -> NotFound:
     """Return the error for a network that does not exist."""
-    if control.environment and environment_of(name) == control.environment:
+    if control.environment and environment_of(control, name) == control.environment:
         return no_copy(name)
     noun = words(control).network
     return NotFound("network", name, near=near, noun=noun, remedy=f"flowctl ls {noun}s")
@@ -102,7 +105,7 @@ def the_network(control: Control, network: str = "") -> str:
     if named := scope(control, network):
         return named
     known = [existing.name for existing in control.store.flows.networks()]
-    known = originals_first(known, str)
+    known = control.store.environments.originals_first(known, str)
     if len(known) == 1:
         return known[0]
     if not known:

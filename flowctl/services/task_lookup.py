@@ -8,9 +8,7 @@ from collections.abc import Sequence
 from flowctl.base.text.environments import (
     PRODUCTION,
     apply_command,
-    environment_of,
     no_copy,
-    originals_first,
 )
 from flowctl.base.text.formatting import first_of, with_article
 from flowctl.errors import InvalidInput, NotFound
@@ -48,7 +46,9 @@ def named(control: Control, network: str, name: str) -> Socket | None:
             for socket in of_processors
             if sizes[socket.network] == 1 and socket.spec.name != name
         ]
-    candidates = originals_first(candidates, lambda socket: socket.network)
+    candidates = control.store.environments.originals_first(
+        candidates, lambda socket: socket.network
+    )
     _refuse_several(name, [socket.address for socket in candidates])
     return next(iter(candidates), None)
 
@@ -95,7 +95,7 @@ def missing_task(control: Control, network: str, name: str, error: NotFound) -> 
     if not (sockets or network or has_socket(name)):
         remedy = f"apply your app first: {apply_command(control.environment)} MODULE:APP"
         return NotFound("socket", name, noun="task", remedy=remedy)
-    if network and not sockets and (control.environment or environment_of(network)):
+    if network and not sockets and (control.environment or control.store.environments.of(network)):
         return _without_copy(control, network, name)
     if network and not sockets and words(control) == OF_APPS:
         return _in_unknown_app(control, network, name)
@@ -112,7 +112,7 @@ def missing_task(control: Control, network: str, name: str, error: NotFound) -> 
 def _without_copy(control: Control, network: str, name: str) -> NotFound:
     """Return the error for a task whose app is not in the selected or named environment."""
     reason, remedy = no_copy(network).message, no_copy(network).remedy
-    if control.environment not in ("", other := environment_of(network)):
+    if control.environment not in ("", other := control.store.environments.of(network)):
         reason = f"environment {control.environment} is selected"
         remedy = f"add --environment {other or PRODUCTION}"
     return NotFound("socket", name, message=f'task "{name}" not found: {reason}', remedy=remedy)

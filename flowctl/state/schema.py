@@ -31,6 +31,7 @@ from flowctl.state.db.database import (
     writing,
 )
 from flowctl.state.db.drivers import Driver
+from flowctl.state.db.environments import FIRST_SCHEMA, Environments
 from flowctl.state.db.stored_forms import micros
 
 _FILE = re.compile(r"(\d{4})_\w+\.sql")
@@ -135,7 +136,7 @@ class Schema(Repository):
 
     @reading
     def older_networks(self, version: int) -> list[str]:
-        """Return the networks that are older than a migration; all, if it is pending."""
+        """Return the networks that are older than a migration."""
         mark = self.database.driver.parameter
         earlier = f"SELECT 1 FROM {_VERSIONS} WHERE version = {mark} AND applied_at <= created_at"
         query = f"SELECT name FROM network WHERE NOT EXISTS ({earlier}) ORDER BY name"
@@ -252,6 +253,8 @@ class Schema(Repository):
             from flowctl.state.db import postgres_commit
 
             postgres_commit.install(self.database)
+        if 0 < present < FIRST_SCHEMA <= last:
+            self._keep_in_production()
         if last == required_version():
             from flowctl.state.accounts import account_sql
             from flowctl.state.db.transaction_ids import TransactionIds
@@ -259,6 +262,17 @@ class Schema(Repository):
             account_sql.refresh(self.database)
             TransactionIds(self.database).correct()
         return applied
+
+    def _keep_in_production(self) -> None:
+        """Mark the networks of a release without environments whose names look like copies.
+
+        A file of SQL could not distinguish them from those that 0.8.0 has migrated to copies.
+        """
+        from flowctl.state.db.copy_erasure import CopyErasure
+
+        environments = Environments(self.database)
+        for name in filter(environments.of, CopyErasure(self.database).known_networks()):
+            environments.mark(name)
 
     def _lock(self) -> None:
         """Wait for other migrations, and limit this transaction to the tables of flowctl."""

@@ -62,6 +62,7 @@ if TYPE_CHECKING:
     from flowctl.state.db.change_notifications import ChangeListener
     from flowctl.state.db.copy_erasure import CopyErasure
     from flowctl.state.db.database import Database
+    from flowctl.state.db.environments import Environments
     from flowctl.state.disk_space import DiskSpace
     from flowctl.state.fleet.fleet import Fleets
     from flowctl.state.fleet.hosts import Hosts
@@ -295,6 +296,10 @@ class Store:
     """Messages that are sent while a backup is made."""
     erasure: CopyErasure = _repository("state.db.copy_erasure", "CopyErasure")
     """What deleted copies in environments have left."""
+    environments: Environments = _repository(
+        "state.db.environments", "Environments", uses_peewee=False
+    )
+    """Which networks are copies."""
     secrets: Secrets = _repository("state.networks.secret", "Secrets")
     """Encrypted secrets of functions."""
     project_files: ProjectFiles = _repository("state.networks.project_files", "ProjectFiles")
@@ -331,6 +336,7 @@ class Store:
         if scope not in self._limited:
             limited = Store(self._url, self._clock)
             limited.__dict__["_database"] = ScopedDatabase(self._database.unlimited, *scope)
+            limited.__dict__["environments"] = self.environments  # with the marks that it has read
             self._limited[scope] = limited
         return self._limited[scope]
 

@@ -7,6 +7,7 @@ from contextlib import closing
 
 import pytest
 
+from flowctl.errors import Refused
 from flowctl.model.cluster.access import Role
 from tests.servers.postgres import PostgresServer
 from tests.support import stores
@@ -58,3 +59,26 @@ def test_a_store_of_an_environment_finds_only_its_copies(team: Team) -> None:
     store = team.owner.limit_to(["*--staging"])
     assert [network.name for network in store.flows.networks()] == ["shop--staging"]
     assert {event.network for event in store.events.list()} == {"shop--staging"}
+
+
+def test_production_with_the_name_of_a_copy_stays_out_of_patterns(team: Team) -> None:
+    team.add("patterns_developer", Role.DEVELOPER)
+    team.add("patterns_eu", Role.DEVELOPER, networks=("shop--eu",))
+    with team.store("patterns_developer") as store:
+        with pytest.raises(Refused, match="account patterns_ci"):
+            store.renaming.assign_environment("shop--pr-2", "")
+        for name in ("shop--eu", "gone--eu"):
+            store.renaming.assign_environment(name, "")
+        stores.apply(store, stores.shop(name="shop--eu"))
+
+    assert team.owner.limit_to(["*--eu"]).flows.networks() == []
+    with pytest.raises(Exception, match="may not erase"):
+        team.sql("patterns_developer", "SELECT flowctl_erase_copy('gone--eu')")
+    with pytest.raises(Exception, match="row-level security"):
+        team.sql("patterns_ci", "INSERT INTO counter VALUES ('production/shop--pr-1', 1)")
+
+    with team.store("patterns_eu") as store:
+        assert store.environments.marked() == {"shop--eu"}
+    with team.store("patterns_developer") as store:
+        store.renaming.assign_environment("gone--eu", "eu")
+        assert store.environments.of("gone--eu") == "eu"

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from flowctl.base.text.environments import environment_of
+from flowctl.base.text.environments import environment_in_name
 from flowctl.model.addresses import network_of
 from flowctl.model.calls.call_queries import CallFilter
 from tests.simulation import grammar, local, report
@@ -56,4 +56,4 @@ def test_a_copy_keeps_the_laws_and_sends_nothing_to_production(network):
             assert calls.count(CallFilter(network=HOME + SUFFIX))
             assert [calls.count(CallFilter(network=name)) for name in (HOME, FAR)] == [0, 0]
             filled = [queue for queue, depth in depths.items() if depth.total]
-            assert all(environment_of(network_of(queue)) for queue in filled)
+            assert all(environment_in_name(network_of(queue)) for queue in filled)

@@ -13,6 +13,7 @@ from flowctl.errors import Misconfigured
 from flowctl.services.access import contexts
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
+from flowctl.services.networks import recipe_reading, recipes
 from flowctl.tui.commands.switch_context import in_shell
 from flowctl.tui.core.background_reads import Link
 from tests.servers.ports import free_port
@@ -36,7 +37,9 @@ def named(home: Home, tmp_path: Path) -> Home:
 
 @pytest.mark.slow
 def test_an_environment_shows_and_changes_only_its_copies(home: Home) -> None:
-    home.apply({**screen.shop(("first", "second")), "network": "shop--staging"})
+    staging = home.control.in_environment("staging")
+    recipe = recipe_reading.from_values(screen.shop(("first", "second")), "test")
+    recipes.apply(staging, recipes.plan(staging, recipe))
     home.settings = replace(home.settings, environment_name="staging")
 
     async def play(screen: Screen) -> None:

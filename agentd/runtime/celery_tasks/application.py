@@ -106,7 +106,7 @@ class CeleryApplication(Application):
         run = self.running(purpose)
         named = _named_network(app)
         place = self._host.setup["place"]
-        original, _, _environment = place["network"].partition("--")
+        original = os.environ.get("FLOWCTL_PARENT_IN_PRODUCTION") or place["network"].split("--")[0]
         in_code = _named_network(self.app), name_of(self.app.main or "")
         if named and named not in (place["network"], place["home"], original, *in_code):
             raise RuntimeError(

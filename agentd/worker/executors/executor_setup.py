@@ -223,7 +223,7 @@ def start_process(
     env = variables.values | gpus.variables(is_contained=bool(spec.container.image))
     env |= cluster_variables.for_processor(
         spec, identity.cluster_variables, env
-    ) | cluster_variables.of_environment(identity.network)
+    ) | cluster_variables.of_environment(identity.network, assignment.environment)
     options = ProcessOptions(identity.python, env, user, spec.container.image, spec.memory)
     try:
         launch, scratch = _launcher(options, spec, identity)

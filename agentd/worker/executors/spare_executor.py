@@ -32,7 +32,7 @@ _waiting: list[SpareExecutor] = []
 def start(python: str, token: str) -> None:
     """Start it for the worker with this token; call it from the main thread, as `spawn`."""
     launched: list[Launched] = []
-    env = cluster_variables.of_environment("")  # so it serves only networks of production
+    env = cluster_variables.of_environment("", "")  # so it serves only networks of production
 
     def launch(permits: int) -> Launched:
         launched.append(spawn(python, env=env, cwd="/", family=token, permits=permits))

@@ -10,6 +10,9 @@ from collections.abc import Callable
 PARENT_NETWORK = "FLOWCTL_PARENT_NETWORK"
 """In a task and the programs that it starts: its network, for an application that runs in several.
 """
+PARENT_IN_PRODUCTION = "FLOWCTL_PARENT_IN_PRODUCTION"
+"""Repeats `PARENT_NETWORK` if that network is in production, although it is named like a copy."""
+
 OLD_SENDER_GUARD = ("FLOWCTL_PRODUCTION", "(a sender in an environment needs flowctl 0.8.0)")
 """A variable of the tasks of copies, which this release ignores.
 

@@ -20,7 +20,7 @@ from msgspec import Struct
 
 from flowctl.base.config import installed_cluster, passwords, toml_source
 from flowctl.base.config.addresses import broker_address, state_address
-from flowctl.base.config.cluster_use import OLD_SENDER_GUARD, PARENT_NETWORK
+from flowctl.base.config.cluster_use import OLD_SENDER_GUARD, PARENT_IN_PRODUCTION, PARENT_NETWORK
 from flowctl.base.config.contexts import (
     DEFAULT,
     Context,
@@ -252,7 +252,8 @@ def _choose_environment(
         Refused: the command line of such a task names another one.
     """
     parent = environ.get(PARENT_NETWORK, "")
-    of_task = environments.environment_of(parent)
+    is_production = environ.get(PARENT_IN_PRODUCTION) == parent
+    of_task = "" if is_production else environments.environment_in_name(parent)
     if given := overrides.get("environment"):
         chosen = environments.parse(given, "--environment")
         if of_task and chosen != of_task:

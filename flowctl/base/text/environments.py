@@ -1,7 +1,8 @@
 """Names of environments and of their networks. Pure.
 
-In the environment `staging`, the network `shop` is called `shop--staging`. Nothing else is stored
-about an environment. All other networks belong to production, whose name is empty in the code.
+In the environment `staging`, the network `shop` is called `shop--staging`. All other networks
+belong to production, whose name is empty in the code. They may have such a name too, so only
+`store.environments` knows whether a network is a copy.
 
 An account, a token or a store can be limited to networks by their names, or by a pattern such as
 `*--pr-*`. No pattern covers a network of production.
@@ -9,18 +10,17 @@ An account, a token or a store can be limited to networks by their names, or by 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
-from typing import TypeVar
+from collections.abc import Collection, Iterable, Sequence
 
 from flowctl.base.regex import lazy_compile
 from flowctl.errors import InvalidInput, NotFound
-
-T = TypeVar("T")
 
 VARIABLE = "FLOWCTL_ENVIRONMENT"
 PRODUCTION = "production"
 """What users call the networks that are no copies."""
 SEPARATOR = "--"
+EXCEPT = "!"
+"""Precedes a name that the other limits do not cover; only `covers` accepts it."""
 LONGEST = 40
 NAME_PATTERN = "[a-z0-9]+(?:-[a-z0-9]+)*"
 _NAME = lazy_compile(NAME_PATTERN)
@@ -59,10 +59,10 @@ def _is_name(text: str) -> bool:
     return len(text) <= LONGEST and bool(_NAME.fullmatch(text))
 
 
-def environment_of(network: str) -> str:
-    """Return the environment of a network; empty for production.
+def environment_in_name(network: str) -> str:
+    """Return the environment of a copy with this name; empty if no copy can have the name.
 
-    >>> environment_of("shop--pr-17"), environment_of("shop"), environment_of("shop--Old")
+    >>> tuple(map(environment_in_name, ["shop--pr-17", "shop", "shop--Old"]))
     ('pr-17', '', '')
     """
     original, _, environment = network.rpartition(SEPARATOR)
@@ -70,12 +70,12 @@ def environment_of(network: str) -> str:
 
 
 def original_of(network: str) -> str:
-    """Return the name that a network has in code and in production.
+    """Return the name that a copy has in code and in production.
 
     >>> original_of("shop--pr-17"), original_of("shop")
     ('shop', 'shop')
     """
-    return network.rpartition(SEPARATOR)[0] if environment_of(network) else network
+    return network.rpartition(SEPARATOR)[0] if environment_in_name(network) else network
 
 
 def in_environment(network: str, environment: str) -> str:
@@ -86,7 +86,7 @@ def in_environment(network: str, environment: str) -> str:
     >>> in_environment("shop", ""), in_environment("", "staging")
     ('shop', '')
     """
-    if not environment or not network or environment_of(network):
+    if not environment or not network or environment_in_name(network):
         return network
     return f"{network}{SEPARATOR}{environment}"
 
@@ -113,19 +113,6 @@ def name_in(name: str, environment: str, *, is_network: bool = False) -> str:
     return pattern.sub(lambda network: in_environment(network[0], environment), name)
 
 
-def originals_first(objects: Sequence[T], network_of: Callable[[T], str]) -> list[T]:
-    """Return the objects of production among those with one short name, or else all.
-
-    A name that is unique in production must not become ambiguous when a copy is applied.
-
-    >>> originals_first(["shop--staging", "shop"], str), originals_first(["shop--staging"], str)
-    (['shop'], ['shop--staging'])
-    """
-    return [
-        candidate for candidate in objects if not environment_of(network_of(candidate))
-    ] or list(objects)
-
-
 def title_of(environment: str) -> str:
     """Return an environment as messages name it."""
     return f"environment {environment}" if environment else PRODUCTION
@@ -142,7 +129,7 @@ def apply_command(environment: str) -> str:
 
 def no_copy(network: str) -> NotFound:
     """Return the error for a copy that does not exist."""
-    environment = environment_of(network)
+    environment = environment_in_name(network)
     return NotFound(
         "network",
         network,
@@ -161,8 +148,8 @@ def only_network(limits: Sequence[str]) -> str:
     return limits[0] if len(limits) == 1 and not is_pattern(limits[0]) else ""
 
 
-def check_pattern(pattern: str) -> None:
-    """Raise `InvalidInput` unless a pattern covers only copies."""
+def check_pattern(pattern: str, production: Iterable[str]) -> None:
+    """Raise `InvalidInput` unless a pattern covers only copies, and no name in `production`."""
     if not _PATTERN.fullmatch(pattern) or pattern.endswith(SEPARATOR + PRODUCTION):
         raise InvalidInput(
             f'invalid pattern "{pattern}"',
@@ -170,13 +157,23 @@ def check_pattern(pattern: str) -> None:
             "as in '*--pr-*'",
         )
 
+    if covered := [name for name in production if _matches(pattern, name)]:
+        raise InvalidInput(
+            f'the pattern "{pattern}" matches {min(covered)}, which belongs to production',
+            remedy="name the copies with --app, or choose another name for the environment",
+        )
 
-def covers(limits: Iterable[str], network: str) -> bool:
+
+def covers(limits: Collection[str], network: str) -> bool:
     """Return whether limits include a network.
 
     >>> [covers(["*--pr-*", "depot"], name) for name in ("shop--pr-1", "depot", "shop", "a--prod")]
     [True, True, False, False]
+    >>> covers(["*--eu", "!shop--eu"], "shop--eu")
+    False
     """
+    if EXCEPT + network in limits:
+        return False
     return any(limit == network or _matches(limit, network) for limit in limits)
 
 

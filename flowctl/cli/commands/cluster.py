@@ -34,7 +34,6 @@ from flowctl.services.cluster import ended_agents, fleet, running_calls
 from flowctl.services.control import Control
 from flowctl.services.daemons import local_daemons, orphaned_workers
 from flowctl.services.maintenance import database
-from flowctl.services.networks import environment_plans
 
 up_app = command_app()
 down_app = command_app()
@@ -83,7 +82,6 @@ def up(
 def _migrate(session: Session, control: Control) -> None:
     """Migrate the database, and report it unless the database is new."""
     before, after = database.schema_versions(control)
-    environment_plans.check_upgrade(control)
     if not database.migrate(control) or not before:
         return
     print_message(session.flags, f"migrated the database from schema {before} to {after}")

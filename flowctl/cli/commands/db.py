@@ -25,7 +25,6 @@ from flowctl.output.render.basics.table import VERSION, builtin
 from flowctl.services.control import Control, open_control
 from flowctl.services.daemons import distribution
 from flowctl.services.maintenance import database, missing_credentials
-from flowctl.services.networks import environment_plans
 
 app = command_app(group=True)
 
@@ -46,17 +45,14 @@ def init(ctx: typer.Context) -> None:
 
 
 @app.command(name="migrate", epilog="flowctl db migrate")
-def migrate(ctx: typer.Context, yes: Yes = False) -> None:
+def migrate(ctx: typer.Context) -> None:
     """Migrate the database schema to this version of flowctl.
 
     It refuses, and changes nothing, while a daemon or worker of a release before 0.8.0 runs.
-    It needs -y if the name of a network, such as shop--eu, would make it a copy in an environment.
     """
     session = session_of(ctx)
     with _open_unchecked(session) as control:
         present, required = database.schema_versions(control)
-        if not yes:
-            environment_plans.check_upgrade(control)
         if 0 < present < required:
             print_message(session.flags, database.CLIENTS_FIRST)
         applied = database.migrate(control)

@@ -8,7 +8,6 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
-from flowctl.base.text.environments import environment_of
 from flowctl.cli.commands.rename import warn_of_order
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
@@ -108,7 +107,8 @@ def _show_entries(session: Session, control: Control, entries: list[Entry], done
         for entry in entries:
             words = object_names.words(control, entry.network)
             effect = wording.sentence(service.effect(control, entry), words)
-            place = f" in {entry.network}" if environment_of(entry.network) else ""
+            is_copy = bool(object_names.environment_of(control, entry.network))
+            place = f" in {entry.network}" if is_copy else ""
             sentence = f"change {entry.id} {done}{place}: {entry.action}, {effect}"
             print_message(session.flags, sentence)
         for entry in entries:

@@ -13,7 +13,7 @@ from pathlib import Path
 import typer
 
 from flowctl.base.regex import lazy_compile
-from flowctl.base.text.environments import environment_of, in_environment
+from flowctl.base.text.environments import environment_in_name, in_environment
 from flowctl.base.text.formatting import first_of
 from flowctl.cli.frame import effects
 from flowctl.cli.frame.effects import Changes, Effect, Network
@@ -87,7 +87,8 @@ def check_recipes(
         return
     changed = [in_environment(name, control.environment) for name in changed]
     if others := named_networks.others(control, changed):
-        switch = f"--environment {environment_of(session.flags.network) or session.flags.network}"
+        selected = session.flags.network
+        switch = f"--environment {environment_in_name(selected) or selected}"
         raise InvalidInput(
             f"-n selects {session.flags.network}, but this would change {first_of(others)}: "
             "nothing was changed",

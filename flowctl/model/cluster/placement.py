@@ -34,6 +34,8 @@ class Assignment(Struct, frozen=True, kw_only=True):
     """
     linked: dict[str, frozenset[str]] = {}
     """The arguments that plugs of other networks fill, by socket that joins by a field."""
+    environment: str = ""
+    """The environment of the network, if it is a copy."""
     queues: dict[str, QueueName] = {}
     """The queues of all sockets of the network, by name: functions may send to them."""
     tagging: frozenset[QueueName] = frozenset()

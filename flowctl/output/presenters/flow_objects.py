@@ -18,6 +18,7 @@ from flowctl.output.render.networks import flow_tables as flow_views
 from flowctl.services.cluster import locks, processors
 from flowctl.services.control import Control
 from flowctl.services.networks import plugs, sockets
+from flowctl.services.object_names import environment_of
 
 
 def _list_networks(control: Control, _selection: Selection) -> Table:
@@ -37,7 +38,8 @@ def _list_networks(control: Control, _selection: Selection) -> Table:
         for entry in unfinished_removals.find(control)
     ]
     live = health.with_live_status(control, "")
-    table = flow_views.networks(listed, live, control.clock.now(), deleted)
+    environments = {one.name: environment_of(control, one.name) for one in (*listed, *deleted)}
+    table = flow_views.networks(listed, live, control.clock.now(), environments, deleted)
     return table if listed or deleted else replace(table, footer="no apps or networks")
 
 

@@ -43,17 +43,25 @@ def check_limits(control: Control, limits: Sequence[str]) -> None:
 
     Raises:
         NotFound: a network does not exist.
-        InvalidInput: a pattern is invalid.
+        InvalidInput: a pattern is invalid, or matches a network of production.
     """
     for limit in limits:
         if is_pattern(limit):
-            check_pattern(limit)
+            check_pattern(limit, control.store.environments.marked())
         else:
             control.store.flows.network(limit)
+            _refuse_production(control, limit)
+
+
+def _refuse_production(control: Control, network: str) -> None:
+    """Refuse a login for an environment, if the name of its copy belongs to production."""
+    if control.settings.environment_name:
+        control.store.environments.check_free(network)
 
 
 def _address(control: Control, text: str) -> Address:
     network, name = split(control, text)
+    _refuse_production(control, network)
     task = None if has_socket(name) else task_lookup.named(control, network, name)
     return (task or control.store.flows.socket(name, network)).address
 

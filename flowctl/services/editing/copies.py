@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from msgspec import Struct, structs
 
+from flowctl.base.text.environments import environment_in_name
 from flowctl.errors import Conflict
 from flowctl.model.addresses import address_of, has_network, socket_name, split_address
 from flowctl.model.cluster.access import Right
@@ -76,7 +77,8 @@ def copy_network(control: Control, name: str, target: str) -> Copied:
     """Copy a network with its processors, inner plugs and deployments.
 
     Settings of agents are not copied: they apply to all networks. A target such as `shop--staging`
-    is a copy in an environment, whose schedules are paused.
+    is a copy in an environment, whose schedules are paused, unless the source is a network of
+    production with such a name.
 
     Raises:
         NotFound: there is no such network.
@@ -94,8 +96,13 @@ def copy_network(control: Control, name: str, target: str) -> Copied:
     inner = tuple(plug for plug in source.plugs if not links_networks(plug))
     links = tuple(plug_name(plug) for plug in source.plugs if links_networks(plug))
     desired = structs.replace(source, name=target, processors=copies, plugs=inner, agents=())
-    planned = network_edits.edit(control, target, lambda _empty: desired, may_create=True)
-    environment_plans.check_needed(control, [planned.recipe.spec])
+    environment = (
+        None if name in control.store.environments.marked() else environment_in_name(target)
+    )
+    planned = network_edits.edit(
+        control, target, lambda _empty: desired, may_create=True, environment=environment
+    )
+    environment_plans.check_needed(control, [planned.recipe])
     recipes.apply(control, planned, "copy")
     report = _copy_report(control, target, "", planned.recipe.spec.processors, {})
     return structs.replace(report, links=links)

@@ -101,7 +101,8 @@ def write_test(
         )
     locations = split_layer_names(recipe or control.store.flows.network(network).recipe)
     loaded = [_recipe(merged, network, file) for merged in locations]
-    address = address_of(original_of(network), socket)  # the test loads no copy
+    original = original_of(network) if control.store.environments.of(network) else network
+    address = address_of(original, socket)  # the test loads no copy
     _create(file, source(explanation, address, self_contained(control, given), *loaded))
     doubt = (
         "" if _is_caused_by_input(explanation) else "; no input stands out, so the test may pass"

@@ -175,7 +175,7 @@ def restrict_filter(control: Control, log_filter: Filter) -> Filter:
             remedy = f"add -n {noun.upper()}"
             raise InvalidInput(f"there are several {noun}s: {first_of(names)}", remedy=remedy)
         network = names[0]
-    if not covers(control.networks, network):
+    if not covers(control.visible_names(), network):
         raise NotFound("network", network)
     # Earlier lines are those of another network with this name.
     starts = (log_filter.since, control.store.flows.name_taken_at(network))
@@ -184,10 +184,11 @@ def restrict_filter(control: Control, log_filter: Filter) -> Filter:
 
 def visible(control: Control, lines: Iterable[Line]) -> list[Line]:
     """Return the lines that the user may read: daemons log about all networks."""
+    limits = control.visible_names()
     return [
         line
         for line in lines
-        if not control.networks or line.call_id or covers(control.networks, network_of(line.source))
+        if not limits or line.call_id or covers(limits, network_of(line.source))
     ]
 
 

@@ -71,7 +71,7 @@ def plan(control: Control, read_recipes: Sequence[Recipe]) -> list[Plan]:
         Refused: the code of a processor does not exist.
     """
     read_recipes = [recipes.as_copy(control, recipe) for recipe in read_recipes]
-    environment_plans.check_needed(control, [recipe.spec for recipe in read_recipes])
+    environment_plans.check_needed(control, read_recipes)
     if any(processor.network for recipe in read_recipes for processor in recipe.spec.processors):
         from flowctl.services.networks import embedded_recipes
 
@@ -262,7 +262,7 @@ def _waiting_notes(planned: Plan) -> Iterator[str]:
 
 def _notes(control: Control, planned: Plan) -> Iterator[str]:
     yield from _waiting_notes(planned)
-    yield from environment_plans.notes(planned.changes)
+    yield from environment_plans.notes(planned.recipe, planned.changes)
     if any(spec.network or spec.all_secrets() for spec in planned.recipe.spec.processors):
         from flowctl.services.access import secret_values  # loads `cryptography`
 

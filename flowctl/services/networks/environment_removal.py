@@ -36,7 +36,7 @@ def find_copies(control: Control, text: str) -> list[str]:
             remedy=f"add --environment {environment}",
         )
     known = {
-        name: environments.environment_of(name) for name in control.store.erasure.known_networks()
+        name: control.store.environments.of(name) for name in control.store.erasure.known_networks()
     }
     if not (copies := sorted(name for name in known if known[name] == environment)):
         # No similar name is suggested: that of another preview must not be deleted.

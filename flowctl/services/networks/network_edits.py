@@ -39,6 +39,7 @@ def edit(
     *,
     may_create: bool = False,
     origin: Origin = Origin.EDIT,
+    environment: str | None = None,
 ) -> recipes.Plan:
     """Plan an edit of a network and validate the result.
 
@@ -55,9 +56,8 @@ def edit(
     present = since[0] or NetworkSpec(name=network)
     target = validate(present, change(present))
     # Compared with the network that was edited, so that the plan does not revert changes of others.
-    planned = recipes.plan(
-        control, recipe_reading.Recipe(spec=target, source=""), since, origin=origin
-    )
+    recipe = recipe_reading.Recipe(spec=target, source="", environment=environment)
+    planned = recipes.plan(control, recipe, since, origin=origin)
     return replace(planned, warnings=(*planned.warnings, *_new_warnings(present, target)))
 
 

@@ -73,6 +73,8 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True):
     """The parameters of the tasks of an `App`, with their schemas, by socket."""
     checkout: Checkout | None = None
     """The git commit of its files; see `checkouts.with_checkout`."""
+    environment: str | None = None
+    """Empty for production; None until `recipes.as_copy` has decided it."""
 
 
 def read(

@@ -14,7 +14,7 @@ from types import MappingProxyType
 import msgspec
 
 from flowctl.base.system import ssh_calls
-from flowctl.base.text.environments import environment_of, in_environment
+from flowctl.base.text.environments import in_environment
 from flowctl.errors import (
     Conflict,
     NotFound,
@@ -163,9 +163,14 @@ def plan(
 
 def as_copy(control: Control, recipe: Recipe) -> Recipe:
     """Return a recipe for the environment; see `environment_plans.as_copy`."""
-    spec = environment_plans.as_copy(control, recipe.spec)
-    if not environment_of(spec.name):
+    environment = control.environment or recipe.environment
+    if environment is None:
+        environment = environment_plans.of_name(control, recipe.spec.name)
+    recipe = msgspec.structs.replace(recipe, environment=environment)
+    if not environment:
         return recipe
+
+    spec = environment_plans.as_copy(control, recipe.spec, environment)
     notes = recipe.warnings
     if recipe.spec.agents and not spec.agents:
         notes += (f"`agents` is ignored in {spec.name}: these settings apply to all networks",)
@@ -176,9 +181,7 @@ def _with_kept_state(
     control: Control, recipe: Recipe, spec: NetworkSpec, stored: NetworkSpec | None, origin: Origin
 ) -> tuple[NetworkSpec, list[str]]:
     """Return a network with the state of operation that it keeps, and notes."""
-    if environment_of(spec.name) and (
-        origin is Origin.RECIPE or (origin is Origin.EDIT and not stored)
-    ):
+    if recipe.environment and (origin is Origin.RECIPE or (origin is Origin.EDIT and not stored)):
         return operating_state.of_copy(spec, stored, recipe.resumed), []
     if stored and origin is not Origin.EDIT:
         return operating_state.keep(control, spec, stored, recipe.resumed)
@@ -299,6 +302,10 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
 
     def act() -> Network:
         check_live_commit(control, planned)
+        if planned.changes.new and planned.recipe.environment is not None:
+            control.store.renaming.assign_environment(
+                planned.changes.network, planned.recipe.environment
+            )
         upload(control, planned)
         store: Callable[..., Network] = control.store.flows.apply
         if action == "restore":
@@ -368,7 +375,7 @@ def check(control: Control, planned: Plan) -> None:
     of its queues may belong to another application.
     """
     control.may_write(Right.DEVELOP, planned.changes.network)
-    environment_plans.check(control, planned.recipe.spec, planned.changes)
+    environment_plans.check(control, planned.recipe, planned.changes)
     check_links(control, planned.changes)
     check_engines(control, planned.recipe.spec)
     foreign_queues.check(control, planned.changes)

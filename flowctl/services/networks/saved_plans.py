@@ -81,9 +81,11 @@ def reload(control: Control, content: bytes, source: str = "FILE") -> list[Plan]
     plans = []
     for old in read_saved(content, source):
         spec = validate(old.recipe.spec, source=source)
-        environment_plans.check_saved(control, spec, source)
+        environment = environment_plans.of_saved(control, old.recipe, source)
         recipe = Recipe(spec=spec, source=old.recipe.source, resumed=old.recipe.resumed)
-        recipe = msgspec.structs.replace(recipe, checkout=old.recipe.checkout)
+        recipe = msgspec.structs.replace(
+            recipe, checkout=old.recipe.checkout, environment=environment
+        )
         fresh = recipes.plan(control, recipe, origin=Origin.VERSION)
         if fresh.revision != old.revision:
             raise Conflict(

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from flowctl.base.text.environments import environment_of, original_of, originals_first
+from flowctl.base.text.environments import original_of
 from flowctl.errors import Denied, InvalidInput, NotFound
 from flowctl.model.addresses import (
     QueueName,
@@ -110,7 +110,9 @@ def _find_by_processor(control: Control, address: str) -> Socket:
     network, name = split(control, address)
     if not has_socket(name):
         of_processor = control.store.sockets.matching(network=network, processor=name)
-        of_processor = originals_first(of_processor, attrgetter("network"))
+        of_processor = control.store.environments.originals_first(
+            of_processor, attrgetter("network")
+        )
         if len(of_processor) == 1:
             return of_processor[0]
         if of_processor:
@@ -144,7 +146,7 @@ def find_target(control: Control, address: str) -> Socket:
 
 def _refuse_unnamed_copy(control: Control, address: str, socket: Socket) -> Socket:
     """Return a socket, unless a sender of production would reach a copy by a short name."""
-    environment = environment_of(socket.network)
+    environment = control.store.environments.of(socket.network)
     if not environment or control.networks or split(control, address).network:
         return socket
     if not control.store.sockets.matching(network=original_of(socket.network)):
@@ -203,7 +205,9 @@ def of_function(control: Control, module: str, task: str, network: str = "") -> 
         for processor in control.store.flows.processors(named)
     }
     known = []
-    sockets = originals_first(control.store.flows.sockets(named), attrgetter("network"))
+    sockets = control.store.environments.originals_first(
+        control.store.flows.sockets(named), attrgetter("network")
+    )
     for socket in sorted(sockets, key=attrgetter("network", "name")):
         other, _, function = socket.spec.task.rpartition(":")
         module_path = other or modules.get((socket.network, socket.processor), "")
@@ -256,7 +260,7 @@ def task(control: Control, address: str) -> tuple[Task, list[Socket]]:
     ]
     if not users and has_socket(name):  # its function has another name, or is not loaded
         users = control.store.sockets.matching(network=network, name=name)
-    users = originals_first(users, attrgetter("network"))
+    users = control.store.environments.originals_first(users, attrgetter("network"))
     owners = sorted({address_of(user.network, user.processor) for user in users})
     if len(owners) > 1:
         raise InvalidInput(

@@ -16,7 +16,6 @@ from msgspec import Struct, to_builtins
 from msgspec.structs import replace
 
 from flowctl.base import decoding
-from flowctl.base.text.environments import environment_of
 from flowctl.base.text.formatting import plural
 from flowctl.errors import Conflict, NotFound, Refused
 from flowctl.model.addresses import is_trash
@@ -209,13 +208,13 @@ def _is_of_unselected_copy(control: Control, entry: Entry) -> bool:
     """
     is_of_cockpit = control.author and control.author.interface == entry.interface == "ui"
     is_selected = control.environment or control.settings.network
-    return bool(environment_of(entry.network)) and not (is_selected or is_of_cockpit)
+    return bool(control.store.environments.of(entry.network)) and not (is_selected or is_of_cockpit)
 
 
 def _refuse_other_environment(control: Control, entry: Entry, verb: str) -> None:
     """Refuse to pass over a change that the user may mean, for an older one of production."""
     if _is_of_unselected_copy(control, entry):
-        environment = environment_of(entry.network)
+        environment = control.store.environments.of(entry.network)
         raise Refused(
             f"your latest change, {entry.id} ({entry.action}), is in environment {environment}",
             remedy=f"flowctl --environment {environment} {verb}; "

@@ -6,7 +6,7 @@ which it erases last.
 
 from __future__ import annotations
 
-from flowctl.base.text.environments import environment_of
+from flowctl.base.text.environments import environment_in_name
 from flowctl.errors import Denied
 from flowctl.model.cluster.journal import Entry
 from flowctl.services.control import Control
@@ -26,7 +26,7 @@ def find(control: Control, network: str = "") -> list[Entry]:
         known = {network} if network else control.store.erasure.known_networks()
     except Denied:  # the account of a caller lists apps, but does not read the history
         return []
-    if copies := set(filter(environment_of, known)):
+    if copies := set(filter(environment_in_name, known)):
         copies -= {present.name for present in control.store.flows.networks()}
     latest = (control.store.journal.entries(network=name, limit=1) for name in sorted(copies))
     return [entry for entries in latest for entry in entries if entry.comment == _MARK]
@@ -34,4 +34,4 @@ def find(control: Control, network: str = "") -> list[Entry]:
 
 def command_for(network: str) -> str:
     """Return the command that completes the removal of a copy."""
-    return f"flowctl delete environment {environment_of(network)} --purge"
+    return f"flowctl delete environment {environment_in_name(network)} --purge"

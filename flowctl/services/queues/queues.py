@@ -14,7 +14,7 @@ from msgspec import structs
 
 from flowctl.base.system.backoff import Backoff
 from flowctl.base.system.polling import poll
-from flowctl.base.text.environments import in_environment, originals_first
+from flowctl.base.text.environments import in_environment
 from flowctl.base.text.formatting import plural
 from flowctl.broker.base import Depth, QueueSpec
 from flowctl.errors import (
@@ -203,7 +203,9 @@ def find(control: Control, requested: str, *, dead: bool = False) -> QueueName:
     if may_be_task and (task := task_lookup.named(control, network, short_name)):
         return dead_queue(task.queue) if dead or suffix else task.queue
     return _only_match(
-        by_full_name or originals_first(by_socket_or_plug, network_of), requested, known
+        by_full_name or control.store.environments.originals_first(by_socket_or_plug, network_of),
+        requested,
+        known,
     )
 
 

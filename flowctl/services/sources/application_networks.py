@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from flowctl.base.system import ssh_calls
-from flowctl.base.text.environments import environment_of, in_environment
+from flowctl.base.text.environments import in_environment
 from flowctl.base.text.formatting import first_of
 from flowctl.errors import Refused
 from flowctl.model.addresses import name_in_prefix, queue_prefix
@@ -57,8 +57,8 @@ def choose(control: Control, source: Source, description: Description) -> Networ
         name for name, other in applied.items() if 2 * len(other.tasks & tasks) > len(other.tasks)
     }
     running |= certain
-    environment = control.environment or environment_of(control.settings.network)
-    running = {name for name in running if environment_of(name) == environment}
+    environment = control.environment or control.store.environments.of(control.settings.network)
+    running = {name for name in running if control.store.environments.of(name) == environment}
     history = control.store.renaming.history()
 
     def present(name: str) -> str:

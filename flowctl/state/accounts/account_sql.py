@@ -160,6 +160,15 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
     ORDER BY login
 $$;
 
+CREATE OR REPLACE FUNCTION flowctl_with_pattern_for(wanted text) RETURNS SETOF text
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+    SELECT DISTINCT flowctl_limited_to(pattern)
+    FROM (SELECT networks FROM account UNION SELECT networks FROM token) AS logins,
+        jsonb_array_elements_text(networks::jsonb) AS pattern
+    WHERE strpos(pattern, '*') > 0 AND wanted LIKE replace(replace(pattern, '_', '\_'), '*', '%')
+    ORDER BY 1
+$$;
+
 CREATE OR REPLACE FUNCTION flowctl_grant(who account) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
 DECLARE
@@ -250,7 +259,7 @@ FOR EACH ROW EXECUTE FUNCTION flowctl_follow_account();
 
 _REMOVE = """
 DROP FUNCTION IF EXISTS flowctl_follow_account, flowctl_enter_author, flowctl_hides_payloads,
-    flowctl_may, flowctl_networks, flowctl_sockets, flowctl_was_returned,
+    flowctl_may, flowctl_networks, flowctl_sockets, flowctl_was_returned, flowctl_with_pattern_for,
     flowctl_limited_to CASCADE;
 DROP FUNCTION IF EXISTS flowctl_grant(account), flowctl_rights_of(account) CASCADE;
 """

@@ -9,7 +9,7 @@ from typing import TypeVar
 from msgspec import structs
 
 from flowctl.base import decoding
-from flowctl.base.text.environments import is_pattern
+from flowctl.base.text.environments import covers, is_pattern
 from flowctl.errors import Conflict, InvalidInput, NotFound, Refused
 from flowctl.model.cluster.access import Account, Right, Role, Token
 from flowctl.state.db import rows, tables
@@ -62,12 +62,25 @@ class Accounts(Repository):
 
         None are returned unless the user may develop that network.
         """
-        has_rules = "SELECT to_regprocedure('flowctl_limited_to(text)') IS NOT NULL"
+        return self._logins("flowctl_limited_to", network, lambda limit: limit == network)
+
+    @reading
+    def with_pattern_for(self, network: str) -> list[str]:
+        """Return the accounts and tokens whose patterns match a name, as `limited_to` does."""
+        return self._logins(
+            "flowctl_with_pattern_for",
+            network,
+            lambda limit: is_pattern(limit) and covers([limit], network),
+        )
+
+    def _logins(self, function: str, network: str, matches: Callable[[str], bool]) -> list[str]:
+        """Return what a function of Postgres finds; without accounts, the matching tokens."""
+        has_rules = f"SELECT to_regprocedure('{function}(text)') IS NOT NULL"
         if self._is_served and self.database.execute(has_rules).fetchone()[0]:
-            cursor = self.database.unlimited.execute("SELECT flowctl_limited_to(%s)", (network,))
+            cursor = self.database.unlimited.execute(f"SELECT {function}(%s)", (network,))
             return [login for (login,) in cursor.fetchall()]
         tokens = rows.load(self.database.unlimited, Token, tables.TokenRow)
-        return [f"token {token.name}" for token in tokens if network in token.networks]
+        return [f"token {token.name}" for token in tokens if any(map(matches, token.networks))]
 
     def limits(self) -> tuple[str, ...]:
         """Return the networks that the present account is limited to; empty means all."""

@@ -105,19 +105,25 @@ _IS_SEND = (
     " @> ARRAY[split_part(name, '/', 2), split_part(name, '/', 3)]"
 )
 """Whether a counter records that one socket sends to another, and the account sees both."""
-_MAY_ADD_COUNTER = f"flowctl_may('scheduler') OR {_IS_PAUSE}"
+_IS_MARK = f"starts_with(name, 'production/') AND ({in_networks('substr(name, 12)')})"
+"""Whether a counter marks a network of the account as production (`db/environments.py`)."""
+_MAY_MARK = f"{_IS_MARK} AND flowctl_may('develop') AND {NETWORKS} IS NULL"
+_MAY_ADD_COUNTER = f"flowctl_may('scheduler') OR {_IS_PAUSE} OR {_MAY_MARK}"
+_MAY_DELETE_COUNTER = (
+    f"flowctl_may('scheduler') OR {_IS_PAUSE} AND flowctl_may('operate') OR {_MAY_MARK}"
+)
 COUNTER = Declaration(
     table=tables.CounterRow,
-    network=Indirect("The names of some counters contain sockets or processors."),
+    network=Indirect("The names of some counters contain networks, sockets or processors."),
     rights=Rights(
-        rows=f"{_MAY_COUNT} OR {_IS_SEND} OR {_IS_PAUSE}",
+        rows=f"{_MAY_COUNT} OR {_IS_SEND} OR {_IS_PAUSE} OR {_IS_MARK}",
         writes={
             "read": "UPDATE (value)",
             "operate": "INSERT, DELETE",
-            "develop": "INSERT",  # a pause moves with its task
+            "develop": "INSERT, DELETE",  # marks, and a pause that moves with its task
             "scheduler": _ALL,
         },
-        limits={"UPDATE": _MAY_COUNT, "INSERT": _MAY_ADD_COUNTER, "DELETE": _MAY_ADD_COUNTER},
+        limits={"UPDATE": _MAY_COUNT, "INSERT": _MAY_ADD_COUNTER, "DELETE": _MAY_DELETE_COUNTER},
         callers=Callers(),
     ),
     scope=Unfiltered("Counters are matched with visible sockets and processors."),

@@ -9,10 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flowctl.base.text.environments import NAME_PATTERN, PRODUCTION, SEPARATOR, environment_of
+from flowctl.base.text.environments import NAME_PATTERN, PRODUCTION, SEPARATOR
 from flowctl.errors import Refused
 from flowctl.state.db.catalogue import TABLES
 from flowctl.state.db.database import Database, Repository, reading, writing
+from flowctl.state.db.environments import MARKED_NAMES, Environments
 from flowctl.state.db.fields import micros
 from flowctl.state.db.table_life import (
     Declaration,
@@ -102,6 +103,7 @@ BEGIN
     IF NOT flowctl_may('develop') OR {_NAME} NOT LIKE ALL (flowctl_networks())
         OR {_NAME} !~ '^[^.]+{SEPARATOR}(?!{PRODUCTION}$){NAME_PATTERN}$'
         OR EXISTS (SELECT 1 FROM network WHERE name = {_NAME})
+        OR {_NAME} IN ({MARKED_NAMES})
     THEN
         RAISE insufficient_privilege USING
             MESSAGE = format('account %s may not erase %s', session_user, {_NAME});
@@ -142,7 +144,7 @@ class CopyErasure(Repository):
         database = self.database.unlimited
         mark = database.driver.parameter
         present = database.execute(f"SELECT 1 FROM network WHERE name = {mark}", [network])
-        if present.fetchall() or not environment_of(network):
+        if present.fetchall() or not Environments(database).of(network):
             raise Refused(f"{network} is not a deleted copy: its records were kept")
         if _has_function(database):
             database.execute(f"SELECT flowctl_erase_copy({mark})", [network])

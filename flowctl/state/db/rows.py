@@ -29,7 +29,6 @@ from peewee import (
 )
 
 from flowctl.base.text.approval_links import hide_links
-from flowctl.base.text.environments import originals_first
 from flowctl.errors import Conflict, InvalidInput, NotFound
 from flowctl.model.addresses import has_network, split_address
 from flowctl.model.calls.calls import Event
@@ -39,6 +38,7 @@ from flowctl.state.db import traffic_tables
 from flowctl.state.db.bulk_sql import insert_new, insert_rows
 from flowctl.state.db.database import Database
 from flowctl.state.db.drivers import Rows
+from flowctl.state.db.environments import Environments
 from flowctl.state.db.fields import TextColumn, clean, micros, moment
 from flowctl.state.db.tables import CounterRow, NetworkRow, Table, columns, table_name
 
@@ -161,7 +161,9 @@ def find(
     if not matches:
         raise NotFound(kind, name, near=_nearest(database, table, name, network))
     if len(matches) > 1:
-        matches = originals_first(matches, lambda match: cast("Any", match).network)
+        matches = Environments(database).originals_first(
+            matches, lambda match: cast("Any", match).network
+        )
     if len(matches) > 1:
         networks = ", ".join(sorted(cast("Any", match).network for match in matches))
         raise InvalidInput(

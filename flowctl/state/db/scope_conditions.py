@@ -9,6 +9,7 @@ from typing import NamedTuple
 from flowctl.base.text.environments import is_pattern
 from flowctl.model.addresses import name_in_prefix
 from flowctl.model.networks.name_history import Span
+from flowctl.state.db.environments import MARKED_NAMES
 from flowctl.state.db.fields import micros
 
 IS_NOT_OF_DELETED = (
@@ -44,9 +45,11 @@ class Reader(NamedTuple):
         """Return for each pattern the condition that it covers the network in an expression."""
         patterns = filter(is_pattern, self.networks)
         if self.is_sqlite:
-            return [f"{expression} GLOB {_quoted([pattern])}" for pattern in patterns]
-        regexes = (f"^{pattern.replace('*', '.*')}$" for pattern in patterns)
-        return [f"{expression} ~ {_quoted([regex])}" for regex in regexes]
+            tests = [f"{expression} GLOB {_quoted([pattern])}" for pattern in patterns]
+        else:
+            regexes = (f"^{pattern.replace('*', '.*')}$" for pattern in patterns)
+            tests = [f"{expression} ~ {_quoted([regex])}" for regex in regexes]
+        return [f"({test} AND {expression} NOT IN ({MARKED_NAMES}))" for test in tests]
 
     def has_prefix(self, column: str, separator: str = ".") -> str:
         """Return the condition that a column begins with one of the networks and a separator."""

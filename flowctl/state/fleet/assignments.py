@@ -26,6 +26,7 @@ from flowctl.model.networks.waiting_cycles import waiting_cycle
 from flowctl.model.states import Desired
 from flowctl.portable.celery.names import shared_sockets
 from flowctl.state.db.database import Database
+from flowctl.state.db.environments import Environments
 from flowctl.state.db.rows import load, select
 from flowctl.state.db.tables import (
     DeploymentRow,
@@ -78,6 +79,7 @@ def _of_network(
     tagging = _tagging_queues(database, network)
     other_names = _other_names(database, network)
     divided = priorities(database)
+    environment = Environments(database).of(network)
     assigned = []
     for deployment in deployments:
         hosted = {socket.name for socket in sockets if socket.processor == deployment.processor}
@@ -98,6 +100,7 @@ def _of_network(
                     socket for socket in targets if (socket.network, socket.name) in ends
                 ),
                 linked={name: linked[name] for name in hosted & by_field & linked.keys()},
+                environment=environment,
                 queues=queues,
                 tagging=tagging,
                 names=other_names,

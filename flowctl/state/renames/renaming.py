@@ -12,7 +12,9 @@ from typing import Any
 
 from msgspec import structs
 
-from flowctl.errors import Conflict
+from flowctl.base.text.environments import environment_in_name
+from flowctl.base.text.formatting import first_of
+from flowctl.errors import Conflict, Refused
 from flowctl.model.addresses import (
     Address,
     QueueName,
@@ -40,11 +42,13 @@ from flowctl.recipe.load.new_names import (
     renamed_processor,
     with_own_steps,
 )
+from flowctl.state.accounts.accounts import Accounts
 from flowctl.state.calls.join_values import load_values, take
 from flowctl.state.calls.outbox import is_confirmed, put
 from flowctl.state.db.advisory_locks import lock_socket_names
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Repository, reading, writing
+from flowctl.state.db.environments import Environments
 from flowctl.state.db.rows import (
     bump_revision,
     count,
@@ -219,6 +223,8 @@ class Renaming(Repository):
         names = {name for (name,) in select(self.database, [NetworkRow.name])}
         _check_names(names, "network", old, new)
         flow_queries.refuse_in_rollout(self.database, old)
+        is_copy = bool(Environments(self.database).of(old))
+        self.assign_environment(new, environment_in_name(new) if is_copy else "")
         follows_deleted = deleted_networks.close_records(self.database, new)
         renamed_links.rename(self.database, address_prefix(old), address_prefix(new))
         renamed_copies.rename_network(self.database, old, new)
@@ -244,6 +250,30 @@ class Renaming(Repository):
         ProjectFiles(self.database).rename(old, new)
         record(self.database, "network", new, "renamed", f"formerly {old}", new)
         bump_revision(self.database, new)
+
+    @writing
+    def assign_environment(self, name: str, environment: str) -> None:
+        """Store the environment of a name, in the transaction that gives it to a network.
+
+        Raises:
+            Refused: production uses the name of the copy, or rights in copies would cover
+                production.
+        """
+        environments = Environments(self.database)
+        if environments.of(name) == environment:
+            return
+
+        if environment:
+            environments.unmark(name)
+        elif logins := Accounts(self.database).with_pattern_for(name):
+            raise Refused(
+                f"{name} cannot be in production: "
+                f"the name matches the copies of {first_of(logins)}",
+                remedy="choose another name; "
+                f"for a copy, apply with --environment {environment_in_name(name)}",
+            )
+        else:
+            environments.mark(name)
 
     def _replace_secrets(self, network: str, secrets: Sequence[Secret]) -> None:
         """Store all secrets of a network with a new encryption, unless one changed meanwhile."""

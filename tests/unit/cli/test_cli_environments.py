@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing
@@ -194,11 +193,11 @@ def test_a_client_in_a_task_stays_in_the_environment_of_that_task(
 def test_daemons_and_their_tasks_do_not_inherit_an_environment() -> None:
     of_shell = {"FLOWCTL_HOME": "/nowhere", "FLOWCTL_ENVIRONMENT": "staging"}
     assert load(of_shell | load(of_shell).environment()).environment_name == ""
-    assert load(of_shell | of_environment("shop")).environment_name == ""
+    assert load(of_shell | of_environment("shop", "")).environment_name == ""
 
 
 def test_only_earlier_releases_reject_the_variables_of_a_copy() -> None:
-    variables = of_environment("shop--staging")
+    variables = of_environment("shop--staging", "staging")
     settings = load(variables | {"FLOWCTL_HOME": "/nowhere"})
     assert (settings.environment_name, settings.production) == ("staging", False)
     with pytest.raises(Misconfigured, match=r"needs flowctl 0\.8\.0"):
@@ -218,17 +217,10 @@ def test_only_a_network_of_an_earlier_release_is_renamed_to_production(shell: Sh
     shell("rename network shop--staging shop_eu", exit_codes.CONFLICT)
     with closing(sqlite3.connect(load().state.removeprefix("sqlite:///"))) as database, database:
         database.execute("UPDATE network SET created_at = 1")
-        database.execute("DELETE FROM schema_version WHERE version >= 53")
-        database.execute("DROP TABLE schedule")
-        for index in ("held_call_name", "decision_reserved", "fire_schedule", "fire_declared"):
-            database.execute(f"DROP INDEX {index}")
-        database.execute("ALTER TABLE fire DROP COLUMN schedule_id")
-        database.execute("ALTER TABLE journal DROP COLUMN checkout")
-    advice = re.findall("`flowctl ([^`]*)`", shell("db migrate", exit_codes.CONFLICT))
-    shell(advice[1])
     shell("rename network shop--staging shop--eu", exit_codes.CONFLICT)
-    shell(advice[0])
-    assert shell("ls apps -o name").split() == ["shop", "shop_staging"]
+    shell("rename network shop--staging shop_eu")
+    shell("rename network shop_eu shop--staging")
+    assert shell("ls apps -o name --environment production").split() == ["shop", "shop--staging"]
 
 
 def test_a_trial_uses_the_copy_of_a_subnetwork(shell: Shell) -> None:
@@ -323,3 +315,109 @@ def test_messages_about_copies_are_true(shell: Shell) -> None:
 def test_a_task_of_another_environment_is_not_called_missing(shell: Shell) -> None:
     refusal = shell("send shop--staging/price.do 1 --environment pr-1", exit_codes.NOT_FOUND)
     assert "environment pr-1 is selected" in refusal
+
+
+def _apply_as(shell: Shell, name: str, code: int = 0) -> str:
+    recipe = (SHOP % ("", "")).replace("network: shop", f"network: {name}")
+    (shell.trials.folder / "named.yaml").write_text(recipe)
+    return shell("apply named.yaml --strict", code)
+
+
+def _environments(shell: Shell) -> dict[str, str]:
+    return {
+        app["name"]: app["environment"] for app in json.loads(shell("ls apps -o json"))["items"]
+    }
+
+
+def test_two_hyphens_in_a_name_make_no_copy(shell: Shell) -> None:
+    assert "shop--eu is in production" in _apply_as(shell, "shop--eu")
+    assert not shell.is_paused("shop--eu")
+
+    shell("add plug price.do shop--eu/price.hook -n shop")
+    shell("undo")
+    shell("delete app shop--eu -y")
+    shell("undo")
+    shell("copy network shop--eu shop--us")
+    shell("rename network shop shop--uk")
+    assert _environments(shell) == {"shop--staging": "staging"} | dict.fromkeys(
+        ["shop--eu", "shop--uk", "shop--us"], "production"
+    )
+
+
+def test_a_copy_stays_one_without_the_option(shell: Shell) -> None:
+    shell("delete app shop--staging -y")
+    _apply_as(shell, "shop--staging")
+    shell("plan shop.yaml --environment pr-1 --out saved.plan")
+    shell("apply --plan saved.plan")
+    assert list(_environments(shell).values()) == ["production", "pr-1", "staging"]
+
+
+def test_an_environment_does_not_reach_production_with_its_suffix(shell: Shell) -> None:
+    _apply_as(shell, "shop--eu")
+    shell("send shop--eu/price.do 1")
+    shell("copy network shop other--eu")
+    before = shell("export shop--eu")
+
+    for line in ("apply shop.yaml", "plan shop.yaml", "apply named.yaml", "apply books.yaml"):
+        refusal = shell(f"{line} --environment eu", exit_codes.CONFLICT)
+        assert "shop--eu is an app in production" in refusal
+    for line in (
+        "delete app shop -y --purge",
+        "send shop/price.do 1",
+        "scale shop/price=3",
+        "queue purge shop.price.do -y",
+        "queue peek shop--eu.price.do",
+        "secret set shop/key < shop.yaml",
+        "rename network other shop",
+    ):
+        code = shell.trials._execute(f"--no-input --environment eu {line}")[0]
+        assert code in (exit_codes.CONFLICT, exit_codes.NOT_FOUND), line
+    assert "shop" not in shell("ls queues --all --environment eu")
+
+    shell("delete environment eu -y --purge")
+    shell("delete environment eu -y --purge", exit_codes.NOT_FOUND)
+    assert (shell("export shop--eu"), _filled_queues()) == (before, ["shop--eu.price.do"])
+
+
+def test_a_copy_gets_the_name_of_production_only_after_a_deletion(shell: Shell) -> None:
+    _apply_as(shell, "shop--eu")
+    shell("rename network shop--eu shop_eu")
+    shell("rename network shop_eu europe")
+    assert "former name of europe" in shell("apply shop.yaml --environment eu", exit_codes.CONFLICT)
+
+    _apply_as(shell, "shop--us")
+    shell("delete app shop--us -y")
+    shell("delete environment us -y", exit_codes.NOT_FOUND)
+    shell("apply shop.yaml --environment us")
+    assert _environments(shell)["shop--us"] == "us"
+
+
+def test_no_pattern_matches_an_app_of_production(shell: Shell) -> None:
+    _apply_as(shell, "shop--eu")
+    assert "matches shop--eu" in shell("token add web -n '*--e*'", exit_codes.USAGE)
+    for limit in ("", "-n shop", "--role caller --task shop/price.do"):
+        assert "production" in shell.trials._execute(f"token add web --environment eu {limit}")[2]
+    shell("token add web -n shop--eu")
+
+    shell("token add ci -n '*--pr-*'")
+    assert "token ci" in _apply_as(shell, "shop--pr-1", exit_codes.CONFLICT)
+    assert "token ci" in shell("rename network shop shop--pr-1", exit_codes.CONFLICT)
+
+
+def test_a_client_in_a_task_of_production_ignores_two_hyphens() -> None:
+    of_task = {"FLOWCTL_HOME": "/nowhere", "FLOWCTL_PARENT_NETWORK": "shop--eu"}
+    assert load(of_task | of_environment("shop--eu", "")).environment_name == ""
+    assert load(of_task | of_environment("shop--eu", "eu")).environment_name == "eu"
+
+
+def test_a_selected_app_permits_settings_that_change_no_other_app(shell: Shell) -> None:
+    rules = shell.trials.folder / "rules.toml"
+    rule = '[deep]\nkind = "queue"\nmetric = "ready"\nabove = 5\n'
+    rules.write_text(f'{rule}objects = "shop/*"')
+    shell("-n shop alerts set rules.toml")
+
+    rules.write_text(rule)
+    for line in ("alerts set rules.toml", "gc --keep calls=90d"):
+        assert "also concerns shop--staging" in shell(f"-n shop {line}", exit_codes.USAGE)
+        shell(line)
+        assert "-n shop has no effect" in shell(f"-n shop {line}")

@@ -60,6 +60,17 @@ def test_a_sender_in_an_environment_never_falls_back_to_production(monkeypatch):
         network_for(monkeypatch, "mail", environment="pr-2")
 
 
+def test_a_sender_of_production_finds_an_application_with_two_hyphens(monkeypatch):
+    settings = SimpleNamespace(network="", environment_name="")
+    monkeypatch.setattr(Cluster, "session", SimpleNamespace(settings=settings))
+    cluster = Cluster()
+    cluster._production = {"shop--eu"}
+
+    networks = dict.fromkeys(["shop--eu", "shop--pr-1"], sockets("shop", ["mail"]))
+    app = SimpleNamespace(main="shop", conf=SimpleNamespace(broker_transport_options={}))
+    assert cluster._choose(networks, app, "mail") == "shop--eu"
+
+
 def test_only_the_variable_selects_another_network_for_a_task(monkeypatch):
     assert network_for(monkeypatch, "mail", "staging", selected="shop") == "staging"
     assert network_for(monkeypatch, "mail", selected="staging") == "staging"

@@ -40,7 +40,6 @@ from flowctl.model.cluster.releases import PREVIOUS
 from flowctl.model.states import GONE, STARTED, AgentStatus, Desired
 from flowctl.services import waiting
 from flowctl.services.control import Control
-from flowctl.services.networks import environment_plans
 
 _HEALTHY = frozenset({AgentStatus.RUNNING, AgentStatus.DRAINING})
 _DATABASE = "database"
@@ -85,7 +84,6 @@ class Upgrade:
         present, required = self._control.store.schema()
         if present < required:
             self._control.store.check_migratable()
-            environment_plans.check_upgrade(self._control)
         prepared = host_install.on_each(
             hosts, lambda host: self._prepare(host, max(present, required)), self._report
         )

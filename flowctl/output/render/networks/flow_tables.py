@@ -6,14 +6,14 @@ A `Table` lists objects, with a `Field` for each column; `wide` fields appear on
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
-from flowctl.base.text.environments import PRODUCTION, environment_of
+from flowctl.base.text.environments import PRODUCTION
 from flowctl.base.text.formatting import NOTHING, age, clock_time, duration, first_of, plain, size
 from flowctl.model.addresses import address_of, short_name_of
 from flowctl.model.networks.flow import (
@@ -102,6 +102,7 @@ def networks(
     existing: Sequence[Network],
     processors: Iterable[Processor],
     now: datetime,
+    environments: Mapping[str, str],
     deleted: Sequence[Network] = (),
 ) -> Table:
     """Return the table of networks, each with the most urgent status of its processors.
@@ -116,10 +117,10 @@ def networks(
             return "deleting"
         return next((name for name in _BY_URGENCY if (network.name, name) in statuses), "ready")
 
-    has_environments = any(environment_of(network.name) for network in listed)
+    has_environments = any(environments.values())
     environment = Field(
         "environment",
-        lambda network: environment_of(network.name) or PRODUCTION,
+        lambda network: environments[network.name] or PRODUCTION,
         wide=not has_environments,
     )
     name, *others = NETWORKS
