@@ -1,4 +1,4 @@
-"""How a subscription uses the consumers of RabbitMQ. Each test checks the invariant on the wire."""
+"""How subscriptions and readers use RabbitMQ's consumers. Each test checks the invariant on the wire."""
 
 from __future__ import annotations
 
@@ -14,11 +14,21 @@ from pika.frame import decode_frame
 from pika.spec import Basic
 
 from flowctl.broker.base import Delivery, QueueSpec, Subscription
+from flowctl.broker.rabbit import queue_reader
 from flowctl.broker.rabbit.amqp.wire import Connection
 from flowctl.broker.rabbit.broker import RabbitBroker
+from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import new_id
 from tests.servers.rabbitmq import RabbitServer
-from tests.support.inbox import Inbox, consume_into_inbox, depth, publish, until, until_ready
+from tests.support.inbox import (
+    Inbox,
+    consume_into_inbox,
+    depth,
+    outgoing,
+    publish,
+    until,
+    until_ready,
+)
 
 
 class Wire:
@@ -72,7 +82,7 @@ def wire(monkeypatch: pytest.MonkeyPatch) -> Iterator[Wire]:
     emit, read, cancel = Connection.emit, Connection.read, Channel.basic_cancel
 
     def consumes(connection: Connection) -> bool:
-        return connection.params.client_properties["connection_name"].endswith(" consume")
+        return not connection.params.client_properties["connection_name"].endswith(" publish")
 
     def watched_emit(connection: Connection, frames: bytes) -> None:
         rest = frames if consumes(connection) else b""
@@ -398,3 +408,78 @@ def test_each_message_is_committed_once_whatever_the_receiver_does(
     assert (ready(broker, used), inbox.states) == (0, [])
     assert wire.requests["Basic.Cancel"]
     assert wire.requests["Basic.Get"]
+
+
+@pytest.fixture(params=["one channel", "several channels"])
+def ids(
+    request: pytest.FixtureRequest,
+    monkeypatch: pytest.MonkeyPatch,
+    sender: RabbitBroker,
+    queues: list[str],
+) -> list[str]:
+    """The IDs of 300 messages in the first queue, of which 250 were returned before."""
+    messages = [outgoing(queues[0]) for _ in range(300)]
+    sender.publish(messages)
+    sender.peek(queues[0], limit=250)
+
+    if request.param == "several channels":
+        monkeypatch.setattr(queue_reader, "MAX_FETCHED", 4)
+    return [sent.message.id for sent in messages]
+
+
+def ids_in(broker: RabbitBroker, queue: str) -> list[str]:
+    assert depth(broker, queue).consumers == 0
+    return [message.id for page in broker.browse(queue) for message in page]
+
+
+def test_reading_leaves_all_messages_in_their_order(
+    broker: RabbitBroker, queues: list[str], ids: list[str]
+) -> None:
+    assert [message.id for message in broker.peek(queues[0], limit=3, offset=2)] == ids[2:5]
+    assert broker.locate(ids[70], queues[:1]).ahead == 70
+
+    copies: list[Outgoing] = []
+    broker.export(queues[:1], copies.extend)
+    assert [copy.message.id for copy in copies] == ids == ids_in(broker, queues[0])
+
+
+@pytest.mark.parametrize("part", [slice(1, None, 2), slice(0, 210), slice(-1, None)], ids=str)
+def test_a_move_of_chosen_messages_keeps_the_order_of_both_queues(
+    broker: RabbitBroker, queues: list[str], wire: Wire, ids: list[str], part: slice
+) -> None:
+    wire.committed.update(ids[part])
+    assert broker.move(queues[0], queues[1], ids=ids[part]) == len(ids[part])
+
+    assert ids_in(broker, queues[1]) == ids[part]
+    assert ids_in(broker, queues[0]) == [id_ for id_ in ids if id_ not in wire.committed]
+
+
+def test_a_limited_move_and_a_removal_keep_the_order_of_the_rest(
+    broker: RabbitBroker, queues: list[str], wire: Wire, ids: list[str]
+) -> None:
+    wire.committed.update(ids[:10])
+    assert broker.move(queues[0], queues[1], limit=10) == 10
+
+    wire.committed.add(removed := ids.pop(20))
+    assert broker.remove(queues[0], removed)
+    assert ids_in(broker, queues[0]) == ids[10:]
+
+
+def test_a_failed_export_returns_its_messages(
+    broker: RabbitBroker, queues: list[str], ids: list[str]
+) -> None:
+    def take(copies: list[Outgoing]) -> None:
+        if copies[-1].message.id == ids[-1]:
+            raise OSError("the disk is full")
+
+    with pytest.raises(OSError, match="the disk is full"):
+        broker.export(queues[:1], take)
+    until_ready(broker, queues[0], len(ids))
+
+
+def test_the_check_of_permissions_keeps_no_message(broker: RabbitBroker, queues: list[str]) -> None:
+    bodies = publish(broker, queues[0], 3)
+    assert broker.refusals([QueueSpec(name=name) for name in queues[:2]]) == []
+
+    until(lambda: consumers(broker, queues) == 0)
+    assert [message.body.decode() for message in broker.peek(queues[0])] == bodies

@@ -26,6 +26,7 @@ from flowctl.broker.base import Broken, Delivery, Depth, Envelope, QueuePosition
 from flowctl.broker.rabbit import admin, export, probe, search
 from flowctl.broker.rabbit.address import is_by_network, is_by_socket, parameters_of
 from flowctl.broker.rabbit.admin_link import AdminLink
+from flowctl.broker.rabbit.amqp.codec import Delivered
 from flowctl.broker.rabbit.arguments import LOST, word
 from flowctl.broker.rabbit.channel_script import Script, run
 from flowctl.broker.rabbit.connection import RabbitConnection
@@ -320,9 +321,11 @@ class RabbitBroker:
     ) -> int:
         """Move ready messages (all, the first `limit`, or those named) and return how many."""
 
-        def forward(chosen: Sequence[admin.FetchedMessage]) -> Future[None]:
+        def forward(chosen: Sequence[Delivered]) -> Future[None]:
             copies = [
-                PendingMessage(target, raw.name, forward_properties(raw.properties), raw.body)
+                PendingMessage(
+                    target, admin.name_of(raw), forward_properties(raw.properties), raw.body
+                )
                 for raw in chosen
             ]
             for message in copies:

@@ -13,17 +13,14 @@ from typing import Any, TypeVar
 
 from pika.exceptions import AMQPError, ChannelClosedByBroker
 from pika.frame import Method
-from pika.spec import Queue
+from pika.spec import Basic, Queue
 
-from flowctl.broker.rabbit.amqp.codec import Delivered, Returned
 from flowctl.broker.rabbit.arguments import permission_error
 from flowctl.broker.rabbit.connection import RabbitConnection, refusal_of
 from flowctl.broker.rabbit.loop import Loop, wait_for
 from flowctl.errors import BrokerUnavailable
 
 T = TypeVar("T")
-SILENCE = 0.5
-"""Seconds without a message after which a queue counts as empty."""
 Step = Callable[[Any, Callable[..., None]], None]
 """Sends a request on a channel and passes the answer to a callback."""
 Script = Generator[Step, Any, T]
@@ -39,6 +36,7 @@ class ScriptRunner:
         self._script = script
         self._done = done
         self._channel: Any = None
+        self._left: list[Any] = []
         self._waiting = False
         self._ended = False
         self._go(lambda: next(script))
@@ -55,6 +53,10 @@ class ScriptRunner:
 
     def _request(self, step: Step) -> None:
         self._waiting = True
+        if step is leave_channel:
+            self._left.append(self._channel)
+            self._channel = None
+
         if self._channel is not None and self._channel.is_open:
             step(self._channel, self._on_answer)
             return
@@ -89,8 +91,9 @@ class ScriptRunner:
         if self._ended:
             return
         self._ended = True
-        if self._channel is not None and self._channel.is_open:
-            self._channel.close()
+        for channel in (*self._left, self._channel):
+            if channel is not None and channel.is_open and self._connection.is_open:
+                channel.close()
         self._done(value, error)
 
 
@@ -153,66 +156,36 @@ def translate_error(error: Exception) -> Exception:
     return unavailable
 
 
-def fetch(queue: str, count: int) -> Step:
-    """Fetch up to `count` ready messages as a list of `Delivered`, not acknowledged.
+def leave_channel(_channel: Any, callback: Callable[..., None]) -> None:
+    """Continue on a new channel; the present one stays open until `close` or the script's end."""
+    callback()
 
-    It uses a consumer, which is ten times as fast as single gets. With a `count` of 0 the consumer
-    ends at once; the queue confirms that only after all earlier operations. It may still deliver
-    one message.
+
+def close(left: Any) -> Step:
+    """Close a channel that the script has left, which returns its deliveries."""
+
+    def send(_channel: Any, callback: Callable[..., None]) -> None:
+        left.add_on_close_callback(callback)
+        left.close()
+
+    return send
+
+
+def consume(queue: str, tag: str, prefetch: int) -> Step:
+    """Start a consumer and answer with its channel; that is closed with 403 without permission.
+
+    pika must not know the consumer: it would cancel it before it closes the channel.
     """
-    return lambda channel, callback: _Fetch(channel, queue, count, callback).begin()
 
+    def send(channel: Any, callback: Callable[..., None]) -> None:
+        channel.add_callback(lambda _: None, [Basic.QosOk])
+        channel.add_callback(lambda _: callback(channel), [Basic.ConsumeOk])
 
-def try_consuming(queue: str) -> Script[None]:
-    """Consume nothing; the channel is closed with 403 if this user may not read the queue."""
-    yield fetch(queue, 0)
+        methods = Basic.Qos(prefetch_count=prefetch), Basic.Consume(queue=queue, consumer_tag=tag)
+        frames = (Method(channel.channel_number, method).marshal() for method in methods)
+        channel.connection.emit(b"".join(frames))
 
-
-class _Fetch:
-    """A consumer that ends when it has enough messages or none arrive."""
-
-    def __init__(self, channel: Any, queue: str, count: int, callback: Callable[..., None]) -> None:
-        self._channel = channel
-        self._queue = queue
-        self._count = count
-        self._callback = callback
-        self._got: list[Delivered | Returned] = []
-        self._tag = ""
-        self._seen = -1
-        self._ended = False
-
-    def begin(self) -> None:
-        self._channel.connection.read(self._channel, self._take)
-        self._channel.basic_qos(prefetch_count=max(1, self._count))
-        self._tag = self._channel.basic_consume(
-            self._queue, ignore_delivery, callback=self._on_begun
-        )
-
-    def _on_begun(self, _frame: Any) -> None:
-        if self._count:
-            self._watch()
-        else:
-            self._end()
-
-    def _take(self, message: Delivered | Returned) -> None:
-        self._got.append(message)
-        if len(self._got) == self._count:
-            self._end()
-
-    def _watch(self) -> None:
-        """End after a silence: another consumer may have received the messages."""
-        if self._ended or not self._channel.is_open:
-            return
-        if self._seen == len(self._got):
-            self._end()
-            return
-        self._seen = len(self._got)
-        self._channel.connection.ioloop.call_later(SILENCE, self._watch)
-
-    def _end(self) -> None:
-        if not self._ended:
-            self._ended = True
-            self._channel.basic_cancel(self._tag, callback=lambda _: self._callback(self._got))
+    return send
 
 
 def ignore_delivery(*_delivery: Any) -> None:

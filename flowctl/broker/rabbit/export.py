@@ -12,20 +12,13 @@ from datetime import datetime
 from hashlib import sha256
 
 from flowctl.base.clock import SystemClock
-from flowctl.broker.rabbit.admin import (
-    CHUNK,
-    FetchedMessage,
-    acknowledge,
-    chunk_after,
-    depths,
-    fetch_some,
-    give_back,
-)
+from flowctl.broker.rabbit.admin import CHUNK, chunk_after, depths
 from flowctl.broker.rabbit.amqp.codec import Delivered
 from flowctl.broker.rabbit.arguments import delay_names
-from flowctl.broker.rabbit.channel_script import Script, fetch
+from flowctl.broker.rabbit.channel_script import Script
+from flowctl.broker.rabbit.queue_reader import QueueReader
 from flowctl.broker.rabbit.read import readable_message
-from flowctl.broker.rabbit.search import levels, return_all
+from flowctl.broker.rabbit.search import levels
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import derived_id
@@ -38,10 +31,9 @@ Take = Callable[[list[Outgoing]], None]
 def ready(queue: QueueName, take: Take) -> Script[None]:
     """Copy the messages that are ready now; a missing queue has none.
 
-    Only their numbers stay in memory until all are returned at once: to return some earlier would
-    change the order.
+    All are returned at the end: to return some earlier would change the order.
     """
-    held: list[FetchedMessage] = []
+    reader = QueueReader(queue)
     unnamed: Counter[bytes] = Counter()
     size = CHUNK
     for _ in range(MAX_ROUNDS):
@@ -52,7 +44,7 @@ def ready(queue: QueueName, take: Take) -> Script[None]:
             return  # it was deleted, with the messages held here
         if not (left := known[queue].ready):
             break
-        while left > 0 and (fresh := (yield from fetch_some(queue, min(size, left)))):
+        while left > 0 and (fresh := (yield from reader.fetch(min(size, left)))):
             take(
                 [
                     Outgoing(queue=queue, message=_message_with_id(queue, raw, unnamed))
@@ -61,11 +53,10 @@ def ready(queue: QueueName, take: Take) -> Script[None]:
             )
             size = chunk_after(sum(len(raw.body) for raw in fresh) / len(fresh))
             left -= len(fresh)
-            held += [raw._replace(properties={}, body=b"") for raw in fresh]
-    yield from give_back(queue, held)
+    yield from reader.give_back()
 
 
-def _message_with_id(queue: QueueName, raw: FetchedMessage, unnamed: Counter[bytes]) -> Message:
+def _message_with_id(queue: QueueName, raw: Delivered, unnamed: Counter[bytes]) -> Message:
     """Return a message; a missing ID is derived from its content, to recognize it later."""
     if raw.properties.get("message_id"):
         return readable_message(raw.properties, raw.body)
@@ -86,19 +77,14 @@ def export_delayed(
     seconds = {name: level / 1000 for level in levels() for name in delay_names(level)}
     for name, depth in (yield from depths(seconds)).items():
         left = depth.ready
-        while left > 0:
-            (fresh,) = yield fetch(name, min(CHUNK, left))
-            if not fresh:
-                break
+        reader = QueueReader(name)
+        while left > 0 and (fresh := (yield from reader.fetch(min(CHUNK, left)))):
             left -= len(fresh)
             selected = [raw for raw in fresh if raw.routing_key in queues]
             take([with_delay(raw, seconds[name], now) for raw in selected])
             if remove:
-                yield acknowledge(selected)
-        if remove:
-            # Acknowledgements can be lost if the channel closes before this is answered.
-            yield fetch(name, 0)
-        yield return_all
+                yield from reader.acknowledge(selected)
+        yield from reader.give_back()
 
 
 def with_delay(raw: Delivered, delay: float, now: datetime) -> Outgoing:

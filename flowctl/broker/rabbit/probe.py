@@ -23,8 +23,10 @@ from flowctl.broker.rabbit.arguments import PROBE, permission_error
 from flowctl.broker.rabbit.channel_script import (
     Script,
     ScriptRunner,
+    close,
+    consume,
+    leave_channel,
     translate_error,
-    try_consuming,
 )
 from flowctl.broker.rabbit.connection import RabbitConnection, is_missing, refusal_of
 from flowctl.broker.rabbit.loop import Loop, wait_for
@@ -52,7 +54,7 @@ def refusals(queues: Sequence[QueueSpec], *, by_network: bool) -> Script[list[Br
         publish_probe(by_network=by_network),
         *(declare(selected, by_network=by_network) for selected in specs),
     ]
-    for script in [*scripts, *(try_consuming(queue.name) for queue in queues)]:
+    for script in [*scripts, *(_try_consuming(queue.name) for queue in queues)]:
         try:
             yield from script
         except ChannelClosedByBroker as error:
@@ -63,6 +65,12 @@ def refusals(queues: Sequence[QueueSpec], *, by_network: bool) -> Script[list[Br
         except QueueMismatch:
             continue  # it exists, and may be declared
     return list(denials.values())
+
+
+def _try_consuming(queue: str) -> Script[None]:
+    (channel,) = yield consume(queue, "probe", 1)
+    yield leave_channel
+    yield close(channel)
 
 
 def _publish(exchange: str, channel: Any, callback: Callable[..., None]) -> None:

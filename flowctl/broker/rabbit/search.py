@@ -6,16 +6,17 @@ The functions are scripts (`channel_script.py`). They also read the delay queues
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
-from typing import Any, TypeVar
+from collections.abc import Iterable, Iterator
+from typing import TypeVar
 
 from pika.exceptions import ChannelClosedByBroker
 
 from flowctl.broker.base import MAX_SEARCHED, QueuePosition
 from flowctl.broker.rabbit import admin
 from flowctl.broker.rabbit.arguments import LEAST_DELAY, LONGEST_DELAY, delay_level, delay_names
-from flowctl.broker.rabbit.channel_script import Script, fetch
+from flowctl.broker.rabbit.channel_script import Script
 from flowctl.broker.rabbit.connection import refusal_of
+from flowctl.broker.rabbit.queue_reader import depth_of, first_messages
 from flowctl.broker.rabbit.read import readable_message
 from flowctl.errors import BrokerDenied
 from flowctl.model.addresses import QueueName
@@ -58,23 +59,16 @@ def _nonempty_queues(queues: Iterable[QueueName]) -> Script[list[QueueName]]:
     return [queue for queue, depth in depths.items() if depth.ready]
 
 
-def _search_delayed(message_id: str, level: str) -> Script[QueuePosition | None]:
+def _search_delayed(message_id: str, level: QueueName) -> Script[QueuePosition | None]:
     """Search a queue of delayed messages: each contains the name of its target queue."""
-    (held,) = yield fetch(level, MAX_SEARCHED)
-    yield return_all
-    for delivery in held:
+    ready = (yield from depth_of(level)).ready
+    for delivery in (yield from first_messages(level, min(ready, MAX_SEARCHED))):
         if delivery.properties.get("message_id") == message_id:
             return QueuePosition(
-                queue=delivery.routing_key,
+                queue=QueueName(delivery.routing_key),
                 message=readable_message(delivery.properties, delivery.body),
             )
     return None
-
-
-def return_all(channel: Any, callback: Callable[..., None]) -> None:
-    """Return all messages that the channel holds: a step of a script."""
-    channel.basic_nack(0, multiple=True, requeue=True)
-    callback()
 
 
 def levels() -> Iterator[int]:

@@ -9,33 +9,17 @@ from pika.spec import Queue
 
 from flowctl.broker.base import Depth
 from flowctl.broker.rabbit import admin
-from flowctl.broker.rabbit.admin import MAX_RUN, FetchedMessage, runs_of
+from flowctl.broker.rabbit.amqp.codec import Delivered
 from flowctl.errors import BrokerDenied, NotFound
-
-
-def raw(number: int, consumer: str, *, call_id: str | None = "m") -> FetchedMessage:
-    return FetchedMessage(number, consumer, False, {"message_id": call_id}, b"")
 
 
 def counts(ready: int, consumers: int = 0) -> tuple[Any, ...]:
     return (Method(1, Queue.DeclareOk("q", ready, consumers)),)
 
 
-def test_requeue_batches_are_split_by_consumer() -> None:
-    line = [raw(1, "a"), raw(2, "a"), raw(5, "b"), raw(6, "c"), raw(9, "c")]
-    assert [[message.number for message in run] for run in runs_of(line)] == [[1, 2], [5], [6, 9]]
-    assert runs_of([]) == []
-
-
-def test_requeue_batches_are_limited_in_size() -> None:
-    runs = runs_of([raw(number, "a") for number in range(2 * MAX_RUN + 1)])
-    assert [len(run) for run in runs] == [MAX_RUN, MAX_RUN, 1]
-    assert [run[0].number for run in runs] == [0, MAX_RUN, 2 * MAX_RUN]
-
-
 def test_a_message_without_an_id_has_a_name_while_it_is_held() -> None:
-    assert raw(7, "a", call_id=None).name == "#7"
-    assert raw(7, "a").name == "m"
+    assert admin.name_of(Delivered(1, "a", 7, False, {}, b"")) == "#7"
+    assert admin.name_of(Delivered(1, "a", 7, False, {"message_id": "m"}, b"")) == "m"
 
 
 def test_a_missing_queue_is_left_out_of_the_depths() -> None:
