@@ -29,6 +29,7 @@ from flowctl.planning.findings import WAITING
 
 FILE = "alerts.toml"
 SEVERITIES = ("warning", "critical")
+QUEUE_FULL = "queue-full"
 NO_PROGRESS = "no-progress"
 """The rule for stalled processors; `flowctl status` fails while one of its alerts is active."""
 SERVER_MISSING = "server-missing"
@@ -44,7 +45,7 @@ DEFAULTS = (
     Rule(name="dead-letters", kind="queue", metric="dead", above=0),
     Rule(name="queue-deep", kind="queue", metric="ready", above=10_000, hold=60),
     Rule(name="queue-growing", kind="queue", metric="growing", above=600),
-    Rule(name="queue-full", kind="queue", metric="full_in", below=300, severity="critical"),
+    Rule(name=QUEUE_FULL, kind="queue", metric="full_in", below=300, severity="critical"),
     Rule(
         name="no-worker", kind="processor", metric="running", below=1, hold=30, severity="critical"
     ),
@@ -207,7 +208,8 @@ def sentence(rule: Rule, network: str, name: str, value: float, finding: str = "
     amount = plural(round(value), "message") if rule.metric == "ready" else value_text(rule, value)
     # For times the limit adds no information.
     is_time = METRICS[rule.kind][rule.metric].startswith("seconds")
-    text = MEASUREMENTS[rule.metric].format(amount, place)
+    is_full = rule.metric == "full_in" and value < 1
+    text = f"{place} is full" if is_full else MEASUREMENTS[rule.metric].format(amount, place)
     return ": ".join(filter(None, (text, "" if is_time else limit, finding)))
 
 

@@ -22,6 +22,7 @@ from flowctl.features.alerts.rules.alert_rules import (
     CHECKED_RULES,
     MEMBER_RULES,
     NO_PROGRESS,
+    QUEUE_FULL,
     SERVER_MISSING,
     STRANDED_CALLS,
     STRANDED_MESSAGES,
@@ -555,11 +556,15 @@ def _transactions(observation: Observation) -> Iterator[Finding]:
 def _alerts(observation: Observation) -> Iterator[Finding]:
     """Yield the active alerts about what only the scheduler measures."""
     checked = server_findings.checked_objects(observation.members)
+    empty = {row.name for row in observation.queues or () if row.ready == 0}
     for alert in alerts.list_alerts(observation.control, observation.network):
         if alert.rule in CHECKED_RULES or alert.rule == NO_PROGRESS:
             continue
         if alert.rule in MEMBER_RULES and alert.object in checked:
             continue
+        if alert.rule == QUEUE_FULL and alert.object in empty:  # the alert clears with a delay
+            continue
+
         needs_attention = alert.severity == "critical" or alert.rule == STRANDED_MESSAGES
         severity = Severity.WARNING if needs_attention else Severity.NOTICE
         kind, name = subject(alert.kind, alert.object, alert.name)

@@ -231,7 +231,8 @@ def _waiting_reasons(
         count = (row.waiting or 0) if are_running else row.due
         waiting = findings.waiting_messages(row.name, name, count, row.reason)
         has_obstacle = socket_state.find_obstacles(processor, row.target or row.owner)
-        yield waiting if has_obstacle or not can_scale else replace(waiting, remedy=scale_up)
+        lacks_executors = can_scale and busy > 0 and not has_obstacle
+        yield replace(waiting, remedy=scale_up) if lacks_executors else waiting
 
 
 def _earlier_failures(control: Control, processor: Processor, socket: str) -> Iterator[Finding]:

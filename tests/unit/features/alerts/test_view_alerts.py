@@ -68,6 +68,7 @@ def test_every_default_rule_has_a_description() -> None:
     expected = {
         ("ready", 1): "1 message waiting in shop/a: above 10k for 1m",
         ("full_in", 200): "shop/a will be full in 3m20s",
+        ("full_in", 0): "shop/a is full",
         ("running", 0): "executors of shop/a: 0, below 1 for 30s",
         ("cpu", 99.6): "shop/a uses 100% of its CPU: above 95% for 5m",
         ("late", 90): "the schedule of shop/a is 1m30s late",

@@ -7,6 +7,7 @@ import threading
 import pytest
 
 from flowctl.features.monitoring.services.why import why
+from flowctl.model.cluster.alerts import Alert
 from flowctl.model.networks.flow import NetworkSpec, SocketSpec, Source, SourceKind
 from flowctl.model.networks.limits import Rate
 from flowctl.services.control import Control
@@ -19,9 +20,9 @@ CODE = Source(kind=SourceKind.CODE, code="def do(x): return x")
 
 @pytest.fixture
 def waiting(control: Control) -> Control:
-    """A processor on one cpu, with a message in its queue."""
+    """A processor whose executor is busy, with a message in its queue."""
     declare(control, source=CODE)
-    serve(control)
+    serve(control, busy=1)
     control.broker.publish([stores.outgoing("a", QUEUE)])
     return control
 
@@ -33,6 +34,31 @@ def remedies(control: Control) -> dict[str, str]:
 
 def test_scaling_up_is_advised_for_a_healthy_processor(waiting: Control) -> None:
     assert remedies(waiting) == {f"1 message waiting in {QUEUE}: no consumer": "flowctl scale p=+1"}
+
+
+def test_scaling_up_is_not_advised_while_all_executors_are_idle(control: Control) -> None:
+    declare(control, source=CODE)
+    serve(control, busy=0)
+    control.broker.publish([stores.outgoing("a", QUEUE)])
+    assert remedies(control) == {f"1 message waiting in {QUEUE}: no consumer": ""}
+
+
+def test_an_empty_queue_is_not_reported_as_full_while_its_alert_lasts(waiting: Control) -> None:
+    alert = Alert(
+        rule="queue-full",
+        kind="queue",
+        network="shop",
+        object=QUEUE,
+        severity="critical",
+        at=waiting.clock.now(),
+        value=0.0,
+        sentence=f"{QUEUE} is full",
+    )
+    waiting.store.alerts.change([alert], [], term=waiting.store.scheduling.acquire("me", 60).term)
+    assert alert.sentence in remedies(waiting)
+
+    queues.purge(waiting, QUEUE)
+    assert alert.sentence not in remedies(waiting)
 
 
 def test_scaling_up_is_not_advised_for_a_rate_limit(waiting: Control) -> None:
