@@ -18,6 +18,7 @@ from agentd.worker.intake.consumer import (
     Consumer,
     Tag,
     Windows,
+    kind_of_lane,
     rank_of_lane,
 )
 from agentd.worker.intake.partition_demand import Demand, PartitionIntake
@@ -177,7 +178,7 @@ class PrefetchControl:
 
         prefetch = {GATHERS: MAX_GATHERED if self.is_open and not self._has_stuck_gathers else 0}
         for lane in (_HELD, *self._consumer.call_lanes(self._triage.separate)):
-            socket = lane.partition(":")[0]
+            socket = kind_of_lane(lane)
             yields = owed not in (None, lane) and rank_of_lane(lane) >= rank_of_lane(owed or lane)
             calls = min(most, max(0, holding.of_lane(lane, by_lane) - yields))
             if socket in self._triage.separate:

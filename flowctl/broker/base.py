@@ -150,6 +150,22 @@ class Broken(Struct, frozen=True, kw_only=True):
     reason: str
 
 
+class Window(Struct, frozen=True):
+    """How many messages a subscription passes on, and how it fetches them."""
+
+    prefetch: int
+    """Maximum unacknowledged deliveries; 0 pauses deliveries."""
+    is_busy: bool = False
+    """Whether such a pause lasts only until the receiver has room again.
+
+    Empty queues may then keep their consumers; new messages still go to other receivers.
+    """
+    singly: bool = False
+    """Whether each delivery must be able to return on its own, which costs more."""
+    in_order: bool = False
+    """Whether the deliveries of a queue keep their order although the prefetch changes."""
+
+
 class Subscription(Protocol):
     """A consumer of some queues. All methods may be called from any thread."""
 
@@ -169,17 +185,8 @@ class Subscription(Protocol):
         """Stop consuming from these queues; deliveries already made stay valid."""
         ...
 
-    def window(
-        self, prefetch: int, *, is_busy: bool = False, singly: bool = False, in_order: bool = False
-    ) -> None:
-        """Set the prefetch: at most `prefetch` unacknowledged deliveries; 0 pauses deliveries.
-
-        With `is_busy`, such a pause lasts only until the receiver has room again. Empty queues may
-        then keep their consumers; messages that arrive meanwhile still go to other receivers.
-
-        With `singly`, each further delivery costs more, but never blocks the return of another.
-        With `in_order`, the deliveries of a queue keep their order although the prefetch changes.
-        """
+    def window(self, window: Window) -> None:
+        """Set the prefetch, and how messages are fetched."""
         ...
 
     def ack(self, tags: Sequence[tuple[int, int]]) -> None:

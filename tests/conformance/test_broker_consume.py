@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from flowctl.broker.base import Broken, Broker, Delivery, QueueSpec
+from flowctl.broker.base import Broken, Broker, Delivery, QueueSpec, Window
 from flowctl.errors import NotFound
 from tests.support.inbox import (
     TIMEOUT,
@@ -61,13 +61,13 @@ def test_a_wider_window_lets_more_in_and_zero_stops_the_flow(broker: Broker, que
     with consume_into_inbox(broker, queue, prefetch=2) as inbox:
         inbox.wait(2)
         assert inbox.subscription
-        inbox.subscription.window(5)
+        inbox.subscription.window(Window(5))
         inbox.wait(5)
-        inbox.subscription.window(0)
+        inbox.subscription.window(Window(0))
         inbox.ack_all()
         until(lambda: depth(broker, queue).unacked == 0)
         until_ready(broker, queue, 5)
-        inbox.subscription.window(3)
+        inbox.subscription.window(Window(3))
         inbox.wait(8)
 
 
@@ -75,7 +75,7 @@ def test_zero_window_delivers_nothing_from_the_start(broker: Broker, queue: str)
     publish(broker, queue, 3)
     with consume_into_inbox(broker, queue, prefetch=0) as inbox:
         assert inbox.subscription
-        inbox.subscription.window(3)
+        inbox.subscription.window(Window(3))
         assert [one.redelivered for one in inbox.wait(3)] == [False] * 3
 
 

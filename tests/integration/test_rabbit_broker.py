@@ -13,7 +13,7 @@ import pika
 import pytest
 
 from flowctl.base.clock import within
-from flowctl.broker.base import QueueSpec
+from flowctl.broker.base import QueueSpec, Window
 from flowctl.broker.rabbit import topology
 from flowctl.broker.rabbit.arguments import LOST
 from flowctl.broker.rabbit.broker import RabbitBroker
@@ -319,17 +319,17 @@ def test_resized_window_never_holds_excess_messages(broker: RabbitBroker, queue:
     subscription = broker.consume([queue], prefetch=3, on_delivery=inbox.on_delivery)
     inbox.wait(3)
     for window in (4, 5, 12, 5, 2, 6):
-        subscription.window(window)
-    subscription.window(12)
+        subscription.window(Window(window))
+    subscription.window(Window(12))
     inbox.wait(12)
     until_ready(broker, queue, 28)
-    subscription.window(2)
+    subscription.window(Window(2))
     subscription.ack(tags(inbox)[:12])
     inbox.wait(14)
     # What was on its way when the window shrank is held here, and handed on by nobody else's leave.
     assert broker.depth([queue])[queue].unacked <= 2 + 3
     assert len(inbox.all) == 14
-    subscription.window(0)
+    subscription.window(Window(0))
     until(lambda: broker.depth([queue])[queue].unacked == 2)
     subscription.close()
 
@@ -341,7 +341,7 @@ def test_closed_window_causes_no_redelivery_loop(broker: RabbitBroker, queue: st
     subscription = broker.consume([*others, queue], prefetch=40, on_delivery=inbox.on_delivery)
     broker.publish([outgoing(queue) for _ in range(400)])
     inbox.wait(40)
-    subscription.window(0)
+    subscription.window(Window(0))
     subscription.ack(tags(inbox))  # lets as many more come, before all consumers are cancelled
     until_ready(broker, queue, 360)
     second = broker.consume([queue], prefetch=400, on_delivery=later.on_delivery)

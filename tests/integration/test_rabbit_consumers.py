@@ -13,7 +13,7 @@ from pika.channel import Channel
 from pika.frame import decode_frame
 from pika.spec import Basic
 
-from flowctl.broker.base import Delivery, QueueSpec, Subscription
+from flowctl.broker.base import Delivery, QueueSpec, Subscription, Window
 from flowctl.broker.rabbit import queue_reader
 from flowctl.broker.rabbit.amqp.wire import Connection
 from flowctl.broker.rabbit.broker import RabbitBroker
@@ -150,7 +150,7 @@ def ready(broker: RabbitBroker, queues: list[str]) -> int:
 @contextmanager
 def fetch_singly(broker: RabbitBroker, queues: list[str], slots: int) -> Iterator[Inbox]:
     with consume_into_inbox(broker, *queues, prefetch=0) as inbox:
-        inbox.subscription.window(slots, is_busy=True, singly=True)
+        inbox.subscription.window(Window(slots, is_busy=True, singly=True))
         yield inbox
 
 
@@ -175,7 +175,7 @@ def test_a_pause_ends_all_consumers_but_that_of_a_running_call(
     publish(broker, queues[0], 3)
     with fetch_singly(broker, queues, slots=1) as inbox:
         running = inbox.wait(1)
-        inbox.subscription.window(0)
+        inbox.subscription.window(Window(0))
         until(lambda: consumers(broker, queues) == 1)
 
         wire.commit(inbox.subscription, running)
@@ -208,7 +208,7 @@ def test_a_call_that_was_fetched_singly_returns_beside_a_running_one(
     publish(broker, queues[0], 2)
     with fetch_singly(broker, queues[:1], slots=2) as inbox:
         _, waiting = inbox.wait(2)
-        inbox.subscription.window(1, is_busy=True, singly=True)
+        inbox.subscription.window(Window(1, is_busy=True, singly=True))
         inbox.subscription.nack([waiting.tag])
         until_ready(broker, queues[0], 1)
 
@@ -225,7 +225,7 @@ def test_calls_in_bulk_return_once_the_running_one_is_settled(
         inbox.subscription.on_blocking = blocking.append
         running, *waiting = inbox.wait(50)
 
-        inbox.subscription.window(0, is_busy=True)
+        inbox.subscription.window(Window(0, is_busy=True))
         inbox.subscription.nack([delivery.tag for delivery in waiting])
         until(lambda: blocking)
         assert (blocking[0], depth(broker, queues[0]).ready) == ([running.tag], 0)
@@ -271,7 +271,7 @@ def test_a_long_call_leaves_all_other_places_to_a_backlog(
     broker: RabbitBroker, queues: list[str], singly: bool
 ) -> None:
     with consume_into_inbox(broker, *queues, prefetch=0) as inbox:
-        inbox.subscription.window(8, is_busy=True, singly=singly)
+        inbox.subscription.window(Window(8, is_busy=True, singly=singly))
         publish(broker, queues[0], 1)
         inbox.wait(1)
 
@@ -285,7 +285,7 @@ def test_an_idle_consumer_shrinks_with_the_prefetch(
 ) -> None:
     with consume_into_inbox(broker, queues[0], prefetch=500) as inbox:
         until(lambda: consumers(broker, queues[:1]) == 1)
-        inbox.subscription.window(1, is_busy=True, singly=True)
+        inbox.subscription.window(Window(1, is_busy=True, singly=True))
         inbox.subscription.flush()
 
         publish(broker, queues[0], 20)
@@ -333,7 +333,7 @@ def test_deliveries_keep_their_order_while_the_prefetch_grows(
     with consume_into_inbox(broker, *queues[:2], prefetch=0) as inbox:
         committed = 0
         for size in (1, 2, 2, 2, 2, 3, 3, 3, 8, 8, 30, 30, *[100] * len(bodies)):
-            inbox.subscription.window(size, is_busy=True, singly=size < 8, in_order=True)
+            inbox.subscription.window(Window(size, is_busy=True, singly=size < 8, in_order=True))
             arrived = inbox.wait(min(committed + 1 + size // 2, len(bodies)))
             wire.commit(inbox.subscription, arrived[committed:])
             committed = len(arrived)
@@ -391,7 +391,7 @@ def test_each_message_is_committed_once_whatever_the_receiver_does(
                 sent += len(publish(broker, chance.choice(used), chance.choice((1, 2, 20))))
             elif step == "w":
                 size, is_busy = chance.choice((0, 1, 4, 40)), chance.random() < 0.7
-                subscription.window(size, is_busy=is_busy, singly=size < 40)
+                subscription.window(Window(size, is_busy=is_busy, singly=size < 40))
             elif step == "a":
                 wire.commit(subscription, take_some())
             elif step == "n":
@@ -401,7 +401,7 @@ def test_each_message_is_committed_once_whatever_the_receiver_does(
             receive()
 
         subscription.add(used)
-        subscription.window(100)
+        subscription.window(Window(100))
         until(commits_the_rest)
 
     until(lambda: consumers(broker, used) == 0)

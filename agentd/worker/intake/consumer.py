@@ -25,7 +25,7 @@ from msgspec import structs
 
 from agentd.worker.intake.task_turns import TaskTurns
 from flowctl.base.clock import Clock, within
-from flowctl.broker.base import Broken, Broker, Delivery, Subscription
+from flowctl.broker.base import Broken, Broker, Delivery, Subscription, Window
 from flowctl.model.addresses import QueueName, whole_queue
 from flowctl.model.calls.messages import NORMAL, rank_of
 
@@ -70,6 +70,11 @@ def ranked_lane(lane: str, rank: int) -> str:
     return lane if rank == rank_of(NORMAL) else f"{lane}:{rank}"
 
 
+def kind_of_lane(lane: str) -> str:
+    """Return the shared lane, or the socket, in a name of the form `KIND[:SOCKET][:RANK]`."""
+    return lane.partition(":")[0]
+
+
 def rank_of_lane(lane: str) -> int:
     """Return the rank of the priority that a lane has."""
     suffix = lane.rpartition(":")[2]
@@ -101,8 +106,8 @@ class Consumer:
         """By lane; a lane keeps its position, which is its number."""
         self._subscriptions: dict[int, Subscription] = {}
         self._windows = Windows()
-        self._applied: dict[int, tuple[int, bool, bool, bool]] = {}
-        """By the number of the lane: the last arguments of `Subscription.window`."""
+        self._applied: dict[int, Window] = {}
+        """By the number of the lane."""
         self._left_behind = Counter[str]()
         """By lane, the deliveries that do not count for its prefetch."""
         self._clock = clock
@@ -171,7 +176,7 @@ class Consumer:
         """Return the lanes of calls, including those of these sockets that have none yet."""
         lanes = dict.fromkeys([*self._queues, *sockets])
         kinds = {CALLS, *sockets}
-        return [lane for lane in lanes if lane.partition(":")[0] in kinds]
+        return [lane for lane in lanes if kind_of_lane(lane) in kinds]
 
     def lane_of(self, tag: Tag) -> str:
         """Return the lane of a delivery."""
@@ -195,13 +200,13 @@ class Consumer:
     def _apply_windows(self) -> None:
         by_lane, accepts, singly, _, in_order = self._windows
         for number, lane in enumerate(self._queues):
-            size = by_lane.get(lane, by_lane.get(lane.partition(":")[0], 0))
+            size = by_lane.get(lane, by_lane.get(kind_of_lane(lane), 0))
             size += self._left_behind[lane] if size else 0
-            window = size, accepts, lane in singly, in_order
+            window = Window(size, is_busy=accepts, singly=lane in singly, in_order=in_order)
             subscription = self._subscriptions.get(number)
             if subscription and window != self._applied.get(number):
                 self._applied[number] = window
-                subscription.window(size, is_busy=accepts, singly=lane in singly, in_order=in_order)
+                subscription.window(window)
 
     def ack(self, tags: Sequence[Tag]) -> None:
         """Acknowledge deliveries."""

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 
-from flowctl.broker.base import Broken, Delivery, QueueSpec
+from flowctl.broker.base import Broken, Delivery, QueueSpec, Window
 from flowctl.broker.embedded import queues, rows, sessions
 from flowctl.broker.embedded.offer_receiver import Offer, OfferReceiver
 from flowctl.broker.embedded.rows import ReservedMessage, Transaction
@@ -72,11 +72,9 @@ class EmbeddedSubscription:
         """Stop consuming from these queues."""
         self._consumers.writer.submit(partial(self._consumers.drop, self, set(queues)))
 
-    def window(
-        self, prefetch: int, *, is_busy: bool = False, singly: bool = False, in_order: bool = False
-    ) -> None:
+    def window(self, window: Window) -> None:
         """Set the prefetch; pauses and returns cost nothing here."""
-        self._consumers.resize(self, prefetch)
+        self._consumers.resize(self, window.prefetch)
 
     def ack(self, tags: Sequence[Tag]) -> None:
         """Acknowledge deliveries."""

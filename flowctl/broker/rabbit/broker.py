@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 import sys
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
@@ -421,11 +422,8 @@ class RabbitBroker:
 
     def _count_unacked(self) -> dict[QueueName, int]:
         def count() -> dict[QueueName, int]:
-            total: dict[QueueName, int] = {}
-            for subscription in self._subscriptions:
-                for queue, number in subscription.count_unacked().items():
-                    total[queue] = total.get(queue, 0) + number
-            return total
+            held = (subscription.received.unacked() for subscription in self._subscriptions)
+            return Counter(delivery.queue for deliveries in held for delivery in deliveries)
 
         return self._loop.call_and_wait(count, ANSWER)
 

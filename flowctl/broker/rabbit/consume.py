@@ -11,7 +11,7 @@ all messages then, so tags of an earlier generation are ignored.
 from __future__ import annotations
 
 import logging
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import Future
 from functools import partial
@@ -20,9 +20,10 @@ from threading import Event, Lock
 from typing import Any
 
 from flowctl.base.clock import SystemClock, time_left
-from flowctl.broker.base import Broken, Delivery
+from flowctl.broker.base import Broken, Delivery, Window
 from flowctl.broker.rabbit.amqp.codec import Delivered
 from flowctl.broker.rabbit.arguments import refused_name
+from flowctl.broker.rabbit.channel_pool import ChannelPool
 from flowctl.broker.rabbit.connection import RabbitConnection, channel_loss, is_missing, refusal_of
 from flowctl.broker.rabbit.consumer_channel import ConsumerChannel, Fetched, QueueConsumer
 from flowctl.broker.rabbit.loop import Loop, wait_for
@@ -45,8 +46,6 @@ LONGEST_NAME = 230
 """Maximum bytes of a subscription's name in its consumer tags: AMQP allows 255 with the number."""
 _OVERSIZE = 4
 """An idle consumer with more than this multiple of the prefetch is replaced."""
-_MAX_UNUSED = 8
-"""Open channels that are kept for the next requests."""
 _REOPEN = 0.5
 _Tags = Sequence[tuple[int, int]]
 
@@ -69,7 +68,8 @@ class RabbitSubscription:
     ) -> None:
         self.closed = False
         self.lookups = QueueLookups(loop, topology, self._on_found, self._notify)
-        self.received = Received(self._unacked)
+        self._pool = ChannelPool(self)
+        self.received = Received(self._pool.unacked)
         self.mark_of: Callable[[QueueName], float] = lambda _queue: 0.0
         self.on_blocking: Callable[[_Tags], None] | None = None
         self._loop = loop
@@ -78,23 +78,17 @@ class RabbitSubscription:
         self._on_delivery = on_delivery
         self._on_state = on_state
         self._name = (name or new_id()[-8:]).encode()[:LONGEST_NAME].decode(errors="ignore")
-        self._prefetch = prefetch
-        self._singly = self._in_order = False
+        self._window = Window(prefetch)
         self._connection: Any = None
         self._generation = 0
         self._serials = count(1)
         self._is_lost = False
         self._turns = self._new_turns()
-        self._channels: dict[ConsumerChannel, None] = {}
-        """Those that are not retired; the one that was used last is last."""
-        self._retired: set[ConsumerChannel] = set()
-        self._unused: deque[ConsumerChannel] = deque()
         self._buffered: dict[QueueName, deque[Fetched]] = {}
         """In the order in which the queues get the next places."""
         self._passed: dict[tuple[int, int], Fetched] = {}
         self._is_proceeding = False
         self._timer: Any = None
-        self._after_closes: list[Callable[[], object]] = []
         self._ended: list[tuple[bool, _Tags]] = []
         self._ended_lock = Lock()
 
@@ -116,13 +110,9 @@ class RabbitSubscription:
         """Stop consuming from these queues; deliveries already made stay valid."""
         self._loop.call(partial(self._drop, set(queues)))
 
-    def window(
-        self, prefetch: int, *, is_busy: bool = False, singly: bool = False, in_order: bool = False
-    ) -> None:
-        """Set the prefetch: at most `prefetch` unacknowledged deliveries; 0 pauses deliveries."""
-        self._loop.call(
-            partial(self._resize, prefetch, is_busy=is_busy, singly=singly, in_order=in_order)
-        )
+    def window(self, window: Window) -> None:
+        """Set the prefetch, and how messages are fetched."""
+        self._loop.call(partial(self._resize, window))
 
     def ack(self, tags: _Tags) -> None:
         """Acknowledge deliveries; tags of a lost connection are ignored."""
@@ -139,8 +129,8 @@ class RabbitSubscription:
         def begin() -> None:
             self._end_deliveries()
             self._pass_on()
-            withheld = self._buffered.keys() | self._returning_queues()
-            self._when_closed(partial(answer.set_result, withheld))
+            withheld = self._buffered.keys() | self._pool.returning_queues()
+            self._pool.when_closed(partial(answer.set_result, withheld))
 
         self._loop.io.add_callback(begin)
         return wait_for(answer, FLUSH_WITHIN)
@@ -151,14 +141,6 @@ class RabbitSubscription:
         self._loop.call(partial(self._close, done.set))
         if not self._loop.inside:
             done.wait(time_left(5.0))
-
-    def count_unacked(self) -> dict[QueueName, int]:
-        """Return the number of unsettled deliveries by queue."""
-        return Counter(delivery.queue for delivery in self._unacked())
-
-    def _unacked(self) -> list[Delivery | Broken]:
-        channels = (*self._channels, *self._retired)
-        return [fetched.delivery for channel in channels for fetched in channel.unacked.values()]
 
     def _new_turns(self) -> Turns:
         return Turns(lambda queue: self.mark_of(queue))
@@ -180,7 +162,9 @@ class RabbitSubscription:
 
     def _on_down(self, why: str) -> None:
         self._lose(why)
-        for channel in list(self._retired):  # pika may have failed before it reported their end
+        for channel in list(
+            self._pool.retired
+        ):  # pika may have failed before it reported their end
             self.on_closed(channel, ConnectionError(why))
 
     def _lose(self, why: str) -> None:
@@ -192,7 +176,7 @@ class RabbitSubscription:
         self.lookups.restart(None)
         self._turns = self._new_turns()
         self._passed.clear()
-        for channel in (*self._channels, *self._retired):
+        for channel in (*self._pool.active, *self._pool.retired):
             channel.passed.clear()
             self._retire(channel)
 
@@ -228,27 +212,25 @@ class RabbitSubscription:
         if not queues:
             return
 
-        for channel in [channel for channel in self._channels if channel.queues() & queues]:
+        for channel in [channel for channel in self._pool.active if channel.queues() & queues]:
             self._retire(channel)
         for queue in queues:
             self._turns.remove(queue)
         self._proceed_soon()
 
-    def _resize(self, prefetch: int, *, is_busy: bool, singly: bool, in_order: bool) -> None:
-        has_shrunk = prefetch < self._prefetch or singly > self._singly
-        self._prefetch = prefetch
-        self._singly = singly
-        self._in_order = in_order
-        if not (prefetch or is_busy):
-            for channel in list(self._channels):
+    def _resize(self, window: Window) -> None:
+        has_shrunk = window.prefetch < self._window.prefetch or window.singly > self._window.singly
+        self._window = window
+        if not (window.prefetch or window.is_busy):
+            for channel in list(self._pool.active):
                 self._retire(channel)
         elif has_shrunk:
-            self._replace_oversized(list(self._channels))
+            self._replace_oversized(list(self._pool.active))
         self._proceed()
 
     def _replace_oversized(self, channels: Iterable[ConsumerChannel]) -> None:
         """Close idle consumers that would take more of the next burst than can start soon."""
-        largest = 1 if self._singly else max(1, _OVERSIZE * self._prefetch)
+        largest = 1 if self._window.singly else max(1, _OVERSIZE * self._window.prefetch)
         for channel in channels:
             consumers = channel.consumers.values()
             if not channel.unacked and any(consumer.prefetch > largest for consumer in consumers):
@@ -261,35 +243,18 @@ class RabbitSubscription:
             self._link.on_up.remove(self._on_up)
             self._link.on_down.remove(self._on_down)
             self._lose("closed")
-        self._when_closed(done)
+        self._pool.when_closed(done)
 
     # Channels
 
-    def _open_channel(self) -> ConsumerChannel:
-        """Return a channel for a request: a separate one, while the server allows enough."""
-        # The last one may still be busy with the cancel of its former consumer.
-        if len(self._unused) > 1:
-            channel = self._unused.popleft()
-        elif self._connection.is_short_of_channels and self._channels:
-            channel = self._unused.popleft() if self._unused else next(iter(self._channels))
-        else:
-            channel = ConsumerChannel(self._connection, self)
-
-        self._channels.pop(channel, None)
-        self._channels[channel] = None
-        return channel
-
     def _keep_if_unused(self, channel: ConsumerChannel) -> None:
-        if channel.is_unused and len(self._unused) < _MAX_UNUSED:
-            self._unused.append(channel)
-        elif channel.is_unused:
+        if channel.is_unused and not self._pool.keep(channel):
             self._retire(channel)
 
     def _retire(self, channel: ConsumerChannel) -> None:
         """Pass on nothing more of a channel, and close it once its receiver is done with it."""
-        if channel in self._channels:
+        if not channel.is_retired:
             self._leave(channel)
-            self._retired.add(channel)
             if channel.passed:
                 self._loop.later(BLOCKING_AFTER, partial(self._report_blocking, channel))
 
@@ -297,11 +262,7 @@ class RabbitSubscription:
             channel.close(self._now())
 
     def _leave(self, channel: ConsumerChannel) -> None:
-        channel.is_retired = True
-        del self._channels[channel]
-        if channel in self._unused:
-            self._unused.remove(channel)
-
+        self._pool.retire(channel)
         for consumer in channel.consumers.values():
             self._turns.note_ended(consumer)
         for queue in channel.gets:
@@ -318,26 +279,10 @@ class RabbitSubscription:
             return
 
         self._loop.later(KEPT, partial(self._report_blocking, channel))
-        is_consumed = self._prefetch and channel.queues() & self.lookups.queues
+        is_consumed = self._window.prefetch and channel.queues() & self.lookups.queues
         holds_others = len(channel.unacked) > len(channel.passed)
         if self.on_blocking and (holds_others or (is_consumed and channel.may_return)):
             self.on_blocking([fetched.delivery.tag for fetched in channel.passed])
-
-    def _returning_queues(self) -> set[QueueName]:
-        returning = (channel for channel in self._retired if channel.may_return)
-        return {queue for channel in returning for queue in channel.queues()}
-
-    def _when_closed(self, act: Callable[[], object]) -> None:
-        """Call `act` when the channels that are closing now have closed."""
-        closing = {channel for channel in self._retired if channel.is_closing}
-
-        def check() -> None:
-            if closing & self._retired:
-                self._after_closes.append(check)
-            else:
-                act()
-
-        check()
 
     # Events of channels
 
@@ -397,9 +342,8 @@ class RabbitSubscription:
         is_expected = channel.is_closing
         has_lost_deliveries = bool(channel.passed)
         channel.is_closing = True
-        if channel in self._channels:
+        if not channel.is_retired:
             self._leave(channel)
-        self._retired.discard(channel)
         self.received.note_returned(fetched.delivery for fetched in channel.unacked.values())
 
         refusal = refusal_of(error)
@@ -414,9 +358,7 @@ class RabbitSubscription:
             channel.passed.clear()
             self._lose(refusal or f"no channel to the broker: {channel_loss(error)}")
 
-        checks, self._after_closes = self._after_closes, []
-        for check in checks:
-            check()
+        self._pool.remove(channel)
         self._proceed_soon()
 
     def _on_refused(self, queue: QueueName, refusal: str) -> None:
@@ -456,7 +398,9 @@ class RabbitSubscription:
 
     def _acknowledge(self, channel: ConsumerChannel) -> None:
         for consumer in channel.finished_consumers():
-            would_overtake = self._in_order and consumer.queue in self._returning_queues()
+            would_overtake = (
+                self._window.in_order and consumer.queue in self._pool.returning_queues()
+            )
             if would_overtake or not self._turns.keeps(consumer, self._room()):
                 channel.cancel(consumer)
                 self._turns.end_turn(consumer)
@@ -467,7 +411,8 @@ class RabbitSubscription:
 
     def _room(self) -> Room:
         buffered = sum(map(len, self._buffered.values()))
-        return Room(self._prefetch, self._singly, len(self._passed), buffered, self._in_order)
+        window = self._window
+        return Room(window.prefetch, window.singly, len(self._passed), buffered, window.in_order)
 
     def _proceed_soon(self) -> None:
         """Proceed after the present read of the socket, so that its deliveries form one batch."""
@@ -486,15 +431,15 @@ class RabbitSubscription:
             return
 
         # A queue is not asked while messages return to it: later ones would overtake them.
-        closed = self._returning_queues()
-        if not self._singly:
+        closed = self._pool.returning_queues()
+        if not self._window.singly:
             closed |= self._buffered.keys()
 
         now = self._now()
         room = self._room()
         for queue, prefetch in self._turns.requests(room, closed, now):
             replaced = self._turns.replaced_consumers(queue, room)
-            channel = self._open_channel()
+            channel = self._pool.take(self._connection)
             if prefetch == GET:
                 channel.get(queue)
             else:
@@ -513,7 +458,7 @@ class RabbitSubscription:
         self._request()
 
         batch: list[Delivery | Broken] = []
-        while self._buffered and (free := self._prefetch - len(self._passed)) > 0:
+        while self._buffered and (free := self._window.prefetch - len(self._passed)) > 0:
             share = max(1, free // len(self._buffered))
             waiting = self._buffered.pop(queue := next(iter(self._buffered)))
             for _ in range(min(share, len(waiting))):
@@ -533,7 +478,7 @@ class RabbitSubscription:
         self._return_late()
 
     def _return_late(self) -> None:
-        kept = KEPT_SINGLY if self._singly else KEPT
+        kept = KEPT_SINGLY if self._window.singly else KEPT
         late = self._now() - kept
         for queue, waiting in list(self._buffered.items()):
             if waiting[0].arrived_at <= late:

@@ -168,7 +168,7 @@ class ConsumerChannel:
 
     def close(self, now: float) -> None:
         """Send the withheld acknowledgements, and return all other deliveries."""
-        self.is_retired = self.is_closing = True
+        self.is_closing = True
         if self.done:
             for consumer in self.finished_consumers():
                 self.cancel(consumer)

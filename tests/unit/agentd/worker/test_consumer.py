@@ -17,7 +17,7 @@ from agentd.worker.intake.consumer import (
     Consumer,
     Windows,
 )
-from flowctl.broker.base import Broken, Delivery
+from flowctl.broker.base import Broken, Delivery, Window
 from flowctl.errors import BrokerUnavailable
 from tests.support.flows import delivery
 from tests.support.screen import StillClock
@@ -32,10 +32,10 @@ class Subscription(SimpleNamespace):
     def drop(self, queues: set[str]) -> None:
         self.queues -= queues
 
-    def window(self, prefetch: int, *, is_busy: bool, singly: bool, in_order: bool) -> None:
-        self.prefetch = prefetch
-        self.is_busy = is_busy
-        self.singly = singly
+    def window(self, window: Window) -> None:
+        self.prefetch = window.prefetch
+        self.is_busy = window.is_busy
+        self.singly = window.singly
 
     def ack(self, tags: Sequence[tuple[int, int]]) -> None:
         self.acked += tags
