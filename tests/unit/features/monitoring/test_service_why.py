@@ -33,7 +33,8 @@ def remedies(control: Control) -> dict[str, str]:
 
 
 def test_scaling_up_is_advised_for_a_healthy_processor(waiting: Control) -> None:
-    assert remedies(waiting) == {f"1 message waiting in {QUEUE}: no consumer": "flowctl scale p=+1"}
+    advice = {text: remedy for text, remedy in remedies(waiting).items() if remedy}
+    assert advice == {f"1 message waiting in {QUEUE}: all executors are busy": "flowctl scale p=+1"}
 
 
 def test_scaling_up_is_not_advised_while_all_executors_are_idle(control: Control) -> None:
@@ -66,8 +67,12 @@ def test_scaling_up_is_not_advised_for_a_rate_limit(waiting: Control) -> None:
     found = remedies(waiting)
     assert found["the rate limit of p allows 1/s"].startswith("raise `rate`")
     assert not any("scale" in remedy for remedy in found.values())
-    queues.purge(waiting, QUEUE)
-    assert "p is running" in next(iter(remedies(waiting)))
+
+
+def test_a_rate_limit_is_not_named_while_nothing_waits(control: Control) -> None:
+    declare(control, source=CODE, rate=Rate(calls=1))
+    serve(control)
+    assert "p is running" in next(iter(remedies(control)))
 
 
 def test_the_rate_limit_of_a_socket_is_named_and_scaling_is_not_advised(waiting: Control) -> None:
