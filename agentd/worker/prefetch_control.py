@@ -80,6 +80,12 @@ class PrefetchControl:
                 self._consumer.turns.note_ended(call.route.queue, outcome.duration)
         self.note_change()
 
+    def note_returned(self, calls: Iterable[ActiveCall]) -> None:
+        """Reserve the next slots for the lanes of calls that have waited in vain."""
+        is_behind = self._admission.backlogs.is_behind_backlog
+        lanes = [self._lane_of(call) for call in calls if not is_behind(call)]
+        self._lane_turns.note_returned(filter(None, lanes), self._admission.clock.monotonic())
+
     def note_change(self) -> None:
         """Note that calls have arrived, started or ended."""
         recent = self._sides.stable.recent
@@ -111,7 +117,8 @@ class PrefetchControl:
         self.due = min(holding.review_at, self._lane_turns.expires_at)
         by_lane = self._prefetch_by_lane(running, most)
         of_intake = self._partitions.prefetch_by_lane(accepts=accepts)
-        singly = by_lane.keys() - {GATHERS, *admission.batch_tasks} if holding.singly else set()
+        in_bulk = {GATHERS, *admission.batch_tasks}
+        singly = {lane for lane in by_lane if holding.singly and kind_of_lane(lane) not in in_bulk}
         for_ended = 0 if holding.singly else min(most, holding.spare) // 4
         windows = Windows(by_lane | of_intake, accepts, singly, for_ended, holding.slots == 1)
         self._consumer.set_prefetch(windows, self._deliveries_of_blocked(in_flight))
@@ -129,9 +136,7 @@ class PrefetchControl:
 
         is_surplus = holding.is_stuck or holding.returns_waiting
         if is_surplus:
-            is_behind = admission.backlogs.is_behind_backlog
-            lanes = [self._lane_of(call) for call in admission.waiting if not is_behind(call)]
-            self._lane_turns.note_returned(filter(None, lanes), admission.clock.monotonic())
+            self.note_returned(admission.waiting)
         return not accepts or is_surplus or self._has_overdue_calls()
 
     def _update_lane_turns(
@@ -154,12 +159,13 @@ class PrefetchControl:
             waiting = [call for call in waiting if not backlogs.is_behind_backlog(call)]
 
         by_lane = Counter((lane_of(call.route), call.route.rank) for call in waiting)
+        starts = (count // stable.batch_size(lane) for (lane, _), count in by_lane.items())
         shared_mean = stable.pace.mean if stable.pace.known else inf
         load = Load(
             now=self._admission.clock.monotonic(),
             slots=stable.slots(),
             started=[call.started for call in stable.running_calls()],
-            waiting=max(by_lane.values(), default=0),
+            waiting=max(starts, default=0),
             waiting_since=min((call.delivered for call in waiting), default=inf),
             shared_mean=shared_mean if stable.pool.limit else None,
         )
@@ -172,7 +178,11 @@ class PrefetchControl:
         return holding
 
     def _prefetch_by_lane(self, running: Sequence[ActiveCall], most: int) -> dict[str, int]:
-        holding = self.holding._replace(spare=self.holding.spare + self._sides.extra)
+        # No slot is free between two batches, so other lanes need a spare call to compete.
+        least_spare = int(self._sides.stable.has_batches and not self.holding.is_stuck)
+        spare = max(self.holding.spare, least_spare) + self._sides.extra
+        holding = self.holding._replace(spare=spare)
+
         by_lane = Counter(map(self._lane_of, running))
         owed = self._lane_turns.next_lane
 
@@ -182,12 +192,13 @@ class PrefetchControl:
             yields = owed not in (None, lane) and rank_of_lane(lane) >= rank_of_lane(owed or lane)
             calls = min(most, max(0, holding.of_lane(lane, by_lane) - yields))
             if socket in self._triage.separate:
-                calls = self._prefetch_of_socket(socket, calls, running, most)
+                calls = self._prefetch_of_socket(socket, calls, running, most, yields=yields)
             prefetch[lane] = calls
         return prefetch
 
     def _lane_of(self, call: ActiveCall) -> str:
         """Return the lane whose prefetch counts a call; empty if none does."""
+        call = call.members[0] if call.members else call
         if call.place:
             return call.route.socket.name if call.route.has_lane else _HELD
         # A claimed call occupies an executor, but is acknowledged.
@@ -195,11 +206,11 @@ class PrefetchControl:
         return self._consumer.lane_of(tags[0]) if tags else ""
 
     def _prefetch_of_socket(
-        self, socket: str, calls: int, running: Sequence[ActiveCall], most: int
+        self, socket: str, calls: int, running: Sequence[ActiveCall], most: int, *, yields: bool
     ) -> int:
         """Return the prefetch of a socket with a separate lane, of which `calls` could start."""
-        # A batch fills while the slots are busy, but not behind long calls.
-        batches = 0 if self.holding.is_stuck else min(most, self.holding.calls)
+        # A batch fills while the slots are busy, but not behind long calls or out of its turn.
+        batches = 0 if self.holding.is_stuck or yields else min(most, self.holding.calls)
         for_batches, in_batches = self._sides.batch_prefetch(socket, batches)
         by_rate = self._admission.max_prefetch_of_socket(socket, running, most, _RATE_SECONDS)
         return min(calls if for_batches is None else for_batches, by_rate + in_batches)

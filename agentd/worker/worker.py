@@ -684,6 +684,7 @@ class Worker:
     def _give_back(self, *, keeps_batches: bool = False) -> None:
         """Return calls that have not started, so that other workers may run them."""
         batched = self._executors.withdraw_batches(only_overdue=keeps_batches)
+        self._prefetch.note_returned(batched)
         waiting = self._admission.withdraw(keeps_canary=keeps_batches)
         if calls := batched + waiting + self._admission.withdraw_arriving():
             self._return(calls)

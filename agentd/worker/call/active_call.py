@@ -133,6 +133,8 @@ class ActiveCall(Struct):
     """Another consumer may have received it and may still run it."""
     suspect: bool = False
     """It was redelivered so often that it may crash its worker: its start is recorded first."""
+    lost_starts: int = 0
+    """Of a suspect call: its recorded starts without an outcome."""
     starts_once: bool = False
     """Its socket has `at_most_once`: its start is stored first (`commit/single_starts.py`)."""
     start_token: str = ""

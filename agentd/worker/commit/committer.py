@@ -554,7 +554,8 @@ class Committer:
         suspects = [call.message.id for call in calls if call.suspect]
         lost_starts = self._control.store.events.lost_starts(suspects) if suspects else Counter()
         for call in calls:
-            if failure := crash_loop_failure(call, lost_starts):
+            call.lost_starts = lost_starts[call.message.id]
+            if failure := crash_loop_failure(call):
                 refused.append((call, failure))
             else:
                 runnable.append(call)

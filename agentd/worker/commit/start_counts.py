@@ -9,7 +9,6 @@ record shows that the call was running. A recorded start without an outcome coun
 
 from __future__ import annotations
 
-from collections import Counter
 from datetime import datetime
 
 from agentd.worker.call.active_call import ActiveCall
@@ -36,9 +35,9 @@ def start_event(call: ActiveCall, now: datetime) -> Event:
     )
 
 
-def crash_loop_failure(call: ActiveCall, lost_starts: Counter[str]) -> Failure | None:
+def crash_loop_failure(call: ActiveCall) -> Failure | None:
     """Return a failure if the call lost its worker at each of its last starts, else None."""
-    if lost_starts[call.message.id] < MAX_STARTS:
+    if call.lost_starts < MAX_STARTS:
         return None
     why = f"its worker died at each of the last {MAX_STARTS} starts"
     return Failure(type="poison", message=why)

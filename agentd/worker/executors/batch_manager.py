@@ -103,10 +103,13 @@ class BatchManager(ExecutorManager):
         """Add a call to its batch, or give it to an executor after the batches that are due."""
         if not self._open:
             return ExecutorManager.take(self, call)  # `super` takes as long as three calls
-        is_free = self._start_due(call.route.rank)
         if (batch := self._open.get(call.route.socket.name)) is None:
-            self._has_refused = not (is_free and super().take(call))
+            self._has_refused = not (self._start_due(call.route.rank) and super().take(call))
             return not self._has_refused
+
+        # Calls that have waited are due at once, but must not start before those behind them join.
+        if batch.is_full():
+            self._start_due(call.route.rank)
         self._has_taken = True
         self._has_refused = False
         return batch.add(call)
@@ -140,6 +143,11 @@ class BatchManager(ExecutorManager):
         """Return the calls that run or are queued in executors, with members instead of batches."""
         return self._with_members(super().calls())
 
+    def batch_size(self, socket: str) -> int:
+        """Return how many calls of a socket share a slot; 1 if it has no batches."""
+        batch = self._open.get(socket)
+        return (batch.fitted or batch.rule.size) if batch else 1
+
     def batch_prefetch(self, socket: str, prefetch: int) -> tuple[int | None, int]:
         """Return how many calls of a socket make `prefetch` batches, and how many are in batches.
 
@@ -149,7 +157,7 @@ class BatchManager(ExecutorManager):
         if not (prefetch and (batch := self._open.get(socket))):
             return 0 if socket in self._open else None, 0
         started = sum(call.route.socket.name == socket for call in self._with_members(()))
-        size = batch.fitted or batch.rule.size
+        size = self.batch_size(socket)
         most = max(MAX_HELD, (len(self._started) + 2) * size)
         return min((prefetch + 1) * size, most, _MAX_PREFETCH), started + len(batch.calls)
 

@@ -13,15 +13,15 @@ how to add a rule.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from enum import Enum, auto
-from itertools import chain, islice
+from itertools import chain, islice, takewhile
 from operator import attrgetter
 
 from msgspec import Struct
 
 from agentd.execution.worker_timeouts import current
-from agentd.worker.call.active_call import ActiveCall, CallState
+from agentd.worker.call.active_call import SUSPECT_AFTER, ActiveCall, CallState
 from agentd.worker.call.builtin_processors import BuiltinProcessors
 from agentd.worker.call.canvas_steps import bind
 from agentd.worker.call.joins import arrival, is_join
@@ -598,18 +598,29 @@ class Admission:
         self, waiting: deque[ActiveCall], decision: Decision, decisions: Decisions
     ) -> None:
         """Apply what the first call waits for to those behind it, where one by one is slow."""
-        assignment = self.assignment
         if decision is Action.FETCH:
             decisions.fetches += islice(waiting, _FETCHED_AHEAD)
-        elif (
-            decision is Action.COUNT_START
-            and assignment
-            and assignment.processor.spec.calls_per_executor > 1
-        ):
-            for call in islice(waiting, 1, assignment.deployment.concurrency):
+        elif decision is Action.COUNT_START:
+            for call in self._starting_with_first(waiting):
                 if call.suspect and call.state is _WAITING and not call.starts_once:
                     call.suspect = False
                     decisions.starts.append(call)
+
+    def _starting_with_first(self, waiting: deque[ActiveCall]) -> Iterable[ActiveCall]:
+        """Return the calls that are expected to start together with the first."""
+        socket = waiting[0].route.socket
+        if socket.spec.batch:
+            # After several crashes each call starts alone, so that only the faulty one fails.
+            members = takewhile(
+                lambda call: call.lost_starts <= SUSPECT_AFTER and not call.place,
+                (call for call in waiting if call.route.socket.name == socket.name),
+            )
+            return islice(members, 1, socket.spec.batch.size)
+
+        assignment = self.assignment
+        if assignment and assignment.processor.spec.calls_per_executor > 1:
+            return islice(waiting, 1, assignment.deployment.concurrency)
+        return ()
 
     def _apply_rates(self, call: ActiveCall, decision: Decision | None) -> None:
         """Keep a call that waits for the rate of its socket, or else count it.

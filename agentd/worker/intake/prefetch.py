@@ -56,7 +56,7 @@ class Load(NamedTuple):
     started: Sequence[float]
     """When each running call started."""
     waiting: int = 0
-    """The calls that wait for a slot, in the lane that has most of them."""
+    """The calls or whole batches that wait for a slot, in the lane that has most of them."""
     waiting_since: float = inf
     shared_mean: float | None = None
     """If executors run many calls at once: the mean duration of calls, `inf` while unknown."""
