@@ -1,4 +1,4 @@
-"""How a subscription uses the consumers of RabbitMQ. Each test checks the invariant on the wire."""
+"""How subscriptions and readers use RabbitMQ's consumers. Each test checks the invariant on the wire."""
 
 from __future__ import annotations
 
@@ -13,12 +13,22 @@ from pika.channel import Channel
 from pika.frame import decode_frame
 from pika.spec import Basic
 
-from flowctl.broker.base import Delivery, QueueSpec, Subscription
+from flowctl.broker.base import Delivery, QueueSpec, Subscription, Window
+from flowctl.broker.rabbit import queue_reader
 from flowctl.broker.rabbit.amqp.wire import Connection
 from flowctl.broker.rabbit.broker import RabbitBroker
+from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import new_id
 from tests.servers.rabbitmq import RabbitServer
-from tests.support.inbox import Inbox, consume_into_inbox, depth, publish, until, until_ready
+from tests.support.inbox import (
+    Inbox,
+    consume_into_inbox,
+    depth,
+    outgoing,
+    publish,
+    until,
+    until_ready,
+)
 
 
 class Wire:
@@ -72,7 +82,7 @@ def wire(monkeypatch: pytest.MonkeyPatch) -> Iterator[Wire]:
     emit, read, cancel = Connection.emit, Connection.read, Channel.basic_cancel
 
     def consumes(connection: Connection) -> bool:
-        return connection.params.client_properties["connection_name"].endswith(" consume")
+        return not connection.params.client_properties["connection_name"].endswith(" publish")
 
     def watched_emit(connection: Connection, frames: bytes) -> None:
         rest = frames if consumes(connection) else b""
@@ -140,7 +150,7 @@ def ready(broker: RabbitBroker, queues: list[str]) -> int:
 @contextmanager
 def fetch_singly(broker: RabbitBroker, queues: list[str], slots: int) -> Iterator[Inbox]:
     with consume_into_inbox(broker, *queues, prefetch=0) as inbox:
-        inbox.subscription.window(slots, is_busy=True, singly=True)
+        inbox.subscription.window(Window(slots, is_busy=True, singly=True))
         yield inbox
 
 
@@ -165,7 +175,7 @@ def test_a_pause_ends_all_consumers_but_that_of_a_running_call(
     publish(broker, queues[0], 3)
     with fetch_singly(broker, queues, slots=1) as inbox:
         running = inbox.wait(1)
-        inbox.subscription.window(0)
+        inbox.subscription.window(Window(0))
         until(lambda: consumers(broker, queues) == 1)
 
         wire.commit(inbox.subscription, running)
@@ -198,7 +208,7 @@ def test_a_call_that_was_fetched_singly_returns_beside_a_running_one(
     publish(broker, queues[0], 2)
     with fetch_singly(broker, queues[:1], slots=2) as inbox:
         _, waiting = inbox.wait(2)
-        inbox.subscription.window(1, is_busy=True, singly=True)
+        inbox.subscription.window(Window(1, is_busy=True, singly=True))
         inbox.subscription.nack([waiting.tag])
         until_ready(broker, queues[0], 1)
 
@@ -215,7 +225,7 @@ def test_calls_in_bulk_return_once_the_running_one_is_settled(
         inbox.subscription.on_blocking = blocking.append
         running, *waiting = inbox.wait(50)
 
-        inbox.subscription.window(0, is_busy=True)
+        inbox.subscription.window(Window(0, is_busy=True))
         inbox.subscription.nack([delivery.tag for delivery in waiting])
         until(lambda: blocking)
         assert (blocking[0], depth(broker, queues[0]).ready) == ([running.tag], 0)
@@ -261,7 +271,7 @@ def test_a_long_call_leaves_all_other_places_to_a_backlog(
     broker: RabbitBroker, queues: list[str], singly: bool
 ) -> None:
     with consume_into_inbox(broker, *queues, prefetch=0) as inbox:
-        inbox.subscription.window(8, is_busy=True, singly=singly)
+        inbox.subscription.window(Window(8, is_busy=True, singly=singly))
         publish(broker, queues[0], 1)
         inbox.wait(1)
 
@@ -275,7 +285,7 @@ def test_an_idle_consumer_shrinks_with_the_prefetch(
 ) -> None:
     with consume_into_inbox(broker, queues[0], prefetch=500) as inbox:
         until(lambda: consumers(broker, queues[:1]) == 1)
-        inbox.subscription.window(1, is_busy=True, singly=True)
+        inbox.subscription.window(Window(1, is_busy=True, singly=True))
         inbox.subscription.flush()
 
         publish(broker, queues[0], 20)
@@ -323,7 +333,7 @@ def test_deliveries_keep_their_order_while_the_prefetch_grows(
     with consume_into_inbox(broker, *queues[:2], prefetch=0) as inbox:
         committed = 0
         for size in (1, 2, 2, 2, 2, 3, 3, 3, 8, 8, 30, 30, *[100] * len(bodies)):
-            inbox.subscription.window(size, is_busy=True, singly=size < 8, in_order=True)
+            inbox.subscription.window(Window(size, is_busy=True, singly=size < 8, in_order=True))
             arrived = inbox.wait(min(committed + 1 + size // 2, len(bodies)))
             wire.commit(inbox.subscription, arrived[committed:])
             committed = len(arrived)
@@ -381,7 +391,7 @@ def test_each_message_is_committed_once_whatever_the_receiver_does(
                 sent += len(publish(broker, chance.choice(used), chance.choice((1, 2, 20))))
             elif step == "w":
                 size, is_busy = chance.choice((0, 1, 4, 40)), chance.random() < 0.7
-                subscription.window(size, is_busy=is_busy, singly=size < 40)
+                subscription.window(Window(size, is_busy=is_busy, singly=size < 40))
             elif step == "a":
                 wire.commit(subscription, take_some())
             elif step == "n":
@@ -391,10 +401,85 @@ def test_each_message_is_committed_once_whatever_the_receiver_does(
             receive()
 
         subscription.add(used)
-        subscription.window(100)
+        subscription.window(Window(100))
         until(commits_the_rest)
 
     until(lambda: consumers(broker, used) == 0)
     assert (ready(broker, used), inbox.states) == (0, [])
     assert wire.requests["Basic.Cancel"]
     assert wire.requests["Basic.Get"]
+
+
+@pytest.fixture(params=["one channel", "several channels"])
+def ids(
+    request: pytest.FixtureRequest,
+    monkeypatch: pytest.MonkeyPatch,
+    sender: RabbitBroker,
+    queues: list[str],
+) -> list[str]:
+    """The IDs of 300 messages in the first queue, of which 250 were returned before."""
+    messages = [outgoing(queues[0]) for _ in range(300)]
+    sender.publish(messages)
+    sender.peek(queues[0], limit=250)
+
+    if request.param == "several channels":
+        monkeypatch.setattr(queue_reader, "MAX_FETCHED", 4)
+    return [sent.message.id for sent in messages]
+
+
+def ids_in(broker: RabbitBroker, queue: str) -> list[str]:
+    assert depth(broker, queue).consumers == 0
+    return [message.id for page in broker.browse(queue) for message in page]
+
+
+def test_reading_leaves_all_messages_in_their_order(
+    broker: RabbitBroker, queues: list[str], ids: list[str]
+) -> None:
+    assert [message.id for message in broker.peek(queues[0], limit=3, offset=2)] == ids[2:5]
+    assert broker.locate(ids[70], queues[:1]).ahead == 70
+
+    copies: list[Outgoing] = []
+    broker.export(queues[:1], copies.extend)
+    assert [copy.message.id for copy in copies] == ids == ids_in(broker, queues[0])
+
+
+@pytest.mark.parametrize("part", [slice(1, None, 2), slice(0, 210), slice(-1, None)], ids=str)
+def test_a_move_of_chosen_messages_keeps_the_order_of_both_queues(
+    broker: RabbitBroker, queues: list[str], wire: Wire, ids: list[str], part: slice
+) -> None:
+    wire.committed.update(ids[part])
+    assert broker.move(queues[0], queues[1], ids=ids[part]) == len(ids[part])
+
+    assert ids_in(broker, queues[1]) == ids[part]
+    assert ids_in(broker, queues[0]) == [id_ for id_ in ids if id_ not in wire.committed]
+
+
+def test_a_limited_move_and_a_removal_keep_the_order_of_the_rest(
+    broker: RabbitBroker, queues: list[str], wire: Wire, ids: list[str]
+) -> None:
+    wire.committed.update(ids[:10])
+    assert broker.move(queues[0], queues[1], limit=10) == 10
+
+    wire.committed.add(removed := ids.pop(20))
+    assert broker.remove(queues[0], removed)
+    assert ids_in(broker, queues[0]) == ids[10:]
+
+
+def test_a_failed_export_returns_its_messages(
+    broker: RabbitBroker, queues: list[str], ids: list[str]
+) -> None:
+    def take(copies: list[Outgoing]) -> None:
+        if copies[-1].message.id == ids[-1]:
+            raise OSError("the disk is full")
+
+    with pytest.raises(OSError, match="the disk is full"):
+        broker.export(queues[:1], take)
+    until_ready(broker, queues[0], len(ids))
+
+
+def test_the_check_of_permissions_keeps_no_message(broker: RabbitBroker, queues: list[str]) -> None:
+    bodies = publish(broker, queues[0], 3)
+    assert broker.refusals([QueueSpec(name=name) for name in queues[:2]]) == []
+
+    until(lambda: consumers(broker, queues) == 0)
+    assert [message.body.decode() for message in broker.peek(queues[0])] == bodies

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 import sys
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
@@ -26,6 +27,7 @@ from flowctl.broker.base import Broken, Delivery, Depth, Envelope, QueuePosition
 from flowctl.broker.rabbit import admin, export, probe, search
 from flowctl.broker.rabbit.address import is_by_network, is_by_socket, parameters_of
 from flowctl.broker.rabbit.admin_link import AdminLink
+from flowctl.broker.rabbit.amqp.codec import Delivered
 from flowctl.broker.rabbit.arguments import LOST, word
 from flowctl.broker.rabbit.channel_script import Script, run
 from flowctl.broker.rabbit.connection import RabbitConnection
@@ -320,9 +322,11 @@ class RabbitBroker:
     ) -> int:
         """Move ready messages (all, the first `limit`, or those named) and return how many."""
 
-        def forward(chosen: Sequence[admin.FetchedMessage]) -> Future[None]:
+        def forward(chosen: Sequence[Delivered]) -> Future[None]:
             copies = [
-                PendingMessage(target, raw.name, forward_properties(raw.properties), raw.body)
+                PendingMessage(
+                    target, admin.name_of(raw), forward_properties(raw.properties), raw.body
+                )
                 for raw in chosen
             ]
             for message in copies:
@@ -418,11 +422,8 @@ class RabbitBroker:
 
     def _count_unacked(self) -> dict[QueueName, int]:
         def count() -> dict[QueueName, int]:
-            total: dict[QueueName, int] = {}
-            for subscription in self._subscriptions:
-                for queue, number in subscription.count_unacked().items():
-                    total[queue] = total.get(queue, 0) + number
-            return total
+            held = (subscription.received.unacked() for subscription in self._subscriptions)
+            return Counter(delivery.queue for deliveries in held for delivery in deliveries)
 
         return self._loop.call_and_wait(count, ANSWER)
 
