@@ -21,7 +21,7 @@ class Edit(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class Difference(msgspec.Struct, forbid_unknown_fields=True):
-    kind: Literal["corrected", "display", "internal"]
+    kind: Literal["corrected", "added", "display", "internal"]
     reason: str
     edits: list[Edit] = []
     omits: list[str] = []

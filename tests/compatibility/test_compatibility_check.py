@@ -1,0 +1,81 @@
+"""The check of an earlier release runs its tests, and not those of today, against the new code."""
+
+import pytest
+
+from tests.compatibility import differences, moved_modules, tree
+from tests.compatibility.differences import Difference, Edit
+from tests.released.table import RELEASES
+from tests.support.projects import write
+
+PROJECT = '[project]\nversion = "{0}"\n[tool.pytest.ini_options]\nmarkers = ["{0}"]\n[tool.ruff]\n'
+TEST = """\
+from flowctl import Flow, clock
+from flowctl.clock import now
+from flowctl.clockwork import tick
+"""
+
+
+@pytest.fixture
+def repository(tmp_path):
+    """A release as its last commit, with later changes."""
+    folder = tmp_path / "repository"
+    released = {"tests/test_a.py": TEST, "docs/a.md": "old", "flowctl/clock.py": "now = 1\n"}
+    released |= {"README.md": "old", "recipes/a.yaml": "old"}
+    write(folder, released | {"flowctl/a.py": "old", "pyproject.toml": PROJECT.format("old")})
+    tree.git(folder, "init", "--quiet")
+    tree.git(folder, "add", ".")
+    tree.git(folder, "-c", "user.name=Test", "-c", "user.email=t@example.org", "commit", "-m", "1")
+
+    changed = dict.fromkeys(
+        ["tests/test_b.py", "docs/a.md", "flowctl/a.py", "flowctl/base/b.py"], "new"
+    )
+    write(folder, changed | {"pyproject.toml": PROJECT.format("new")})
+    tree.git(folder, "mv", "flowctl/clock.py", "flowctl/base/time.py")
+    return folder
+
+
+def test_the_tree_has_the_new_code_and_the_old_tests(repository, tmp_path):
+    folder = tmp_path / "tree"
+    tree.assemble(folder, repository, "HEAD")
+
+    files = {name: (folder / name).read_text() for name in tree.git(folder, "ls-files").split()}
+    assert files == {
+        "README.md": "old",
+        "docs/a.md": "old",
+        "recipes/a.yaml": "old",
+        "tests/test_a.py": TEST,
+        "flowctl/a.py": "new",
+        "flowctl/base/b.py": "new",
+        "flowctl/base/time.py": "now = 1\n",
+        "pyproject.toml": PROJECT.format("old").replace("old", "new", 1),
+    }
+
+
+def test_imports_follow_a_moved_module(repository):
+    moved_modules.follow(repository / "tests", moved_modules.since(repository, "HEAD"))
+
+    assert (repository / "tests/test_a.py").read_text().splitlines() == [
+        "from flowctl import Flow as Flow",
+        "from flowctl.base import time as clock",
+        "from flowctl.base.time import now",
+        "from flowctl.clockwork import tick",
+    ]
+
+
+def test_a_difference_must_find_its_text(tmp_path):
+    write(tmp_path, {"a.py": "assert code == 1", "b.py": "assert code == 1"})
+    listed = [Difference("corrected", "why", [Edit("a.py", "1", "2")], ["c.py", "d.py::test_x"])]
+
+    assert differences.apply(tmp_path, listed) == ["--ignore=c.py", "--deselect=d.py::test_x"]
+    assert (tmp_path / "a.py").read_text() == "assert code == 2"
+    assert (tmp_path / "b.py").read_text() == "assert code == 1"
+
+    with pytest.raises(AssertionError, match="lacks '1'"):
+        differences.apply(tmp_path, listed)
+
+
+def test_each_listed_difference_has_a_reason_and_an_effect():
+    listed = [item for release in RELEASES for item in differences.of_release(release.version)]
+
+    assert listed
+    assert [item for item in listed if not (item.reason and (item.edits or item.omits))] == []
