@@ -248,6 +248,20 @@ def test_a_close_after_many_scattered_acknowledgements_loses_none(
     assert depth(broker, queues[0]).ready == 750
 
 
+def test_a_close_after_scattered_acknowledgements_keeps_the_order_of_a_backlog(
+    broker: RabbitBroker, queues: list[str], wire: Wire
+) -> None:
+    bodies = publish(broker, queues[0], 600)
+    with consume_into_inbox(broker, queues[0], prefetch=200) as inbox:
+        deliveries = inbox.wait(200)
+        inbox.subscription.window(Window(0))
+        wire.commit(inbox.subscription, deliveries[1::2])
+
+    until_ready(broker, queues[0], 500)
+    rest = [message.body.decode() for message in broker.peek(queues[0], limit=500)]
+    assert rest == bodies[:200:2] + bodies[200:]
+
+
 def test_queues_with_a_backlog_take_turns_between_long_calls(
     broker: RabbitBroker, queues: list[str], wire: Wire
 ) -> None:

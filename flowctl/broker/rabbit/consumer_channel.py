@@ -22,7 +22,7 @@ from typing import Any, Protocol
 
 from msgspec import Struct
 from pika.frame import Method
-from pika.spec import Basic
+from pika.spec import Basic, Tx
 
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.rabbit.amqp.codec import Delivered, encode_acks
@@ -94,6 +94,8 @@ class ConsumerChannel:
         self._listener = listener
         self._unsent: list[bytes] = []
         self._burst: tuple[QueueName, float] = NO_QUEUE, -inf
+        self._barrier: QueueConsumer | None = None
+        """The consumer whose confirmation the close waits for."""
         self._channel = connection.channel(on_open_callback=self._on_open)
         self._channel.add_on_close_callback(lambda _, error: listener.on_closed(self, error))
 
@@ -172,18 +174,22 @@ class ConsumerChannel:
         if self.done:
             for consumer in self.finished_consumers():
                 self.cancel(consumer)
+            # As one command, they give their credit before the consumer below gets a message.
+            self._send(Tx.Select())  # type: ignore[no-untyped-call]
             self.send_acks(now)
+            self._send(Tx.Commit())  # type: ignore[no-untyped-call]
 
         # The broker's channel holds acknowledgements back while 32 are on their way to a queue,
-        # and would drop them when it closes. The queue answers a get only after those 32.
+        # and would drop them when it closes. The queue confirms a consumer only after those 32.
         queue, burst_at = self._burst
         if now - burst_at < _BURST_SECONDS:
-            self.get(queue)
+            # RabbitMQ 3 takes messages back in the order of the tags of their consumers.
+            self._barrier = self.consume(queue, max(self.consumers, default="") + "~", 1, now)
         self.continue_closing()
 
     def continue_closing(self) -> None:
-        """Close the channel once it is open and all gets are answered."""
-        if self.is_closing and not self.gets and self._is_open:
+        """Close the channel once it is open and all requests are answered."""
+        if self.is_closing and not (self.gets or self._barrier) and self._is_open:
             self._channel.close()
 
     def _on_open(self, channel: Any) -> None:
@@ -191,7 +197,8 @@ class ConsumerChannel:
             channel.add_callback(lambda frame: act(frame.method), [method], one_shot=False)
 
         channel.connection.read(channel, self._on_message)
-        on(Basic.QosOk, lambda _: None)
+        for ignored in (Basic.QosOk, Tx.SelectOk, Tx.CommitOk):
+            on(ignored, lambda _: None)
         on(Basic.GetEmpty, lambda _: self._listener.on_empty(self))
         on(Basic.ConsumeOk, self._on_started)
         channel.add_on_cancel_callback(self._on_cancelled)
@@ -207,6 +214,9 @@ class ConsumerChannel:
     def _on_started(self, method: Any) -> None:
         if consumer := self.consumers.get(method.consumer_tag):
             self._listener.on_started(consumer)
+            if consumer is self._barrier:
+                self._barrier = None
+                self.continue_closing()
 
     def _on_cancelled(self, frame: Any) -> None:
         if consumer := self.consumers.get(frame.method.consumer_tag):
