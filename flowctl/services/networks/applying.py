@@ -262,7 +262,7 @@ def _waiting_notes(planned: Plan) -> Iterator[str]:
 
 def _notes(control: Control, planned: Plan) -> Iterator[str]:
     yield from _waiting_notes(planned)
-    yield from environment_plans.notes(planned.recipe, planned.changes)
+    yield from environment_plans.notes(control, planned.recipe, planned.changes)
     if any(spec.network or spec.all_secrets() for spec in planned.recipe.spec.processors):
         from flowctl.services.access import secret_values  # loads `cryptography`
 

@@ -136,13 +136,16 @@ def check_renaming(control: Control, old: str, new: str) -> None:
         )
 
 
-def notes(recipe: Recipe, changes: Changes) -> Iterator[str]:
-    """Yield which new schedules of a copy are paused, or that a new network is no copy."""
+def notes(control: Control, recipe: Recipe, changes: Changes) -> Iterator[str]:
+    """Yield which new schedules of a copy are paused, and an environment that may surprise."""
     network = changes.network
     if not recipe.environment:
         if changes.new and environment_in_name(network):
             yield f"{network} is in production; a copy needs --environment"
         return
+
+    if not control.environment:
+        yield f"{network} is a copy in environment {recipe.environment}, and not in production"
 
     for change in changes.of("socket"):
         is_new = not (isinstance(change.before, SocketSpec) and change.before.schedule)

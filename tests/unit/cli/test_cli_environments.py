@@ -346,7 +346,7 @@ def test_two_hyphens_in_a_name_make_no_copy(shell: Shell) -> None:
 
 def test_a_copy_stays_one_without_the_option(shell: Shell) -> None:
     shell("delete app shop--staging -y")
-    _apply_as(shell, "shop--staging")
+    assert "shop--staging is a copy in environment staging" in _apply_as(shell, "shop--staging")
     shell("plan shop.yaml --environment pr-1 --out saved.plan")
     shell("apply --plan saved.plan")
     assert list(_environments(shell).values()) == ["production", "pr-1", "staging"]
