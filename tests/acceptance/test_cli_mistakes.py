@@ -20,6 +20,7 @@ processors:
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "code", "expected"),
     [

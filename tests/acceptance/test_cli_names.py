@@ -14,6 +14,7 @@ processors:
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "line",
     [

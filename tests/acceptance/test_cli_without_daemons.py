@@ -158,6 +158,7 @@ def test_flags_before_and_after_the_verb_mean_the_same(shop: Command) -> None:
     assert shop.ok("ls", "socket", "parse.rows").out == shop.ok("show", "so/parse.rows").out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "code", "expected"),
     [

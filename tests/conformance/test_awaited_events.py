@@ -232,6 +232,7 @@ def test_a_timeout_may_be_a_time_or_zero(local: LocalFlow) -> None:
     assert paid.wait("A", timeout=start).call() == NINE
 
 
+@pytest.mark.slow
 def test_a_large_event_is_delivered(local: LocalFlow) -> None:
     payment = Payment("A", Decimal(1), Bank("B" * 2_000_000))
     assert paid.send(payment).id == paid.send(payment).id

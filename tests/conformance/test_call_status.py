@@ -107,6 +107,7 @@ def test_the_key_of_a_finished_call_sets_no_timer(control: Control, socket: Sock
     assert control.store.timers.find(call_id) is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("delay", [0.0, HOUR])
 @pytest.mark.parametrize("is_orphan", [False, True])
 def test_calls_stay_cancelled_when_their_network_is_purged(

@@ -179,6 +179,7 @@ def test_a_long_listing_finds_the_same_cancelled_calls(shop: LocalFlow) -> None:
     assert set(found) == find_cancelled(control, messages) != set()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("has_records", [True, False])
 def test_a_key_protects_what_handlers_send_after_the_cancellation_of_their_run(
     shop: LocalFlow, has_records: bool
@@ -195,6 +196,7 @@ def test_a_key_protects_what_handlers_send_after_the_cancellation_of_their_run(
     assert RAN == ["mail"]
 
 
+@pytest.mark.slow
 @on_sqlite
 @pytest.mark.parametrize("has_letter", [True, False])
 def test_the_failed_send_of_a_handler_can_be_retried_in_a_cancelled_run(
@@ -264,6 +266,7 @@ def test_a_wish_that_came_too_late_neither_frees_a_limit_nor_forbids_a_retry(
     assert [approval.value for approval in shop.approvals(review)] == ["second"]
 
 
+@pytest.mark.slow
 @on_sqlite
 @pytest.mark.parametrize("is_given_up", [False, True])
 def test_a_cancelled_run_waits_for_a_handler_whose_task_was_removed(

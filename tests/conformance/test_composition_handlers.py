@@ -199,6 +199,7 @@ def test_an_outer_handler_gets_the_failure_of_an_inner_one_which_is_a_dead_lette
     assert (RAN[3:], status(store, handle)) == (["tidy files: ValueError"], RunStatus.DONE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("broken", [{"files"}, {"a", "files"}])
 @pytest.mark.parametrize("handler", ["files", "returns"])
 @pytest.mark.parametrize("state_url", ["sqlite"], indirect=True)
@@ -317,6 +318,7 @@ def test_the_undo_of_a_purge_does_not_reopen_a_closed_composition(flow: LocalFlo
     assert handle.status == "failed"
 
 
+@pytest.mark.slow
 @skips_time
 @pytest.mark.parametrize("is_undone_first", [False, True])
 @pytest.mark.parametrize("closing", ["cancellation", "deadline", "rejection", "none"])
@@ -551,6 +553,7 @@ def test_the_request_of_an_approval_names_the_deadline_around_it(flow: LocalFlow
     assert datetime.fromisoformat(requested["nested"]) == expiries["nested"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("plan", ["late", "undone", "nested", "sent"])
 @skips_time
 def test_the_finding_of_a_final_failure_names_the_replay_that_ends_it(

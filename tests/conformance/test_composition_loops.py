@@ -77,6 +77,7 @@ def test_later_rounds_follow_from_a_round(flow: LocalFlow) -> None:
     assert [call.id in followers for call in rounds] == [False, False, True, True]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("named", ["first call", "step", "step without its dead letter"])
 def test_a_failed_round_fails_the_loop_and_its_retry_continues(
     flow: LocalFlow, store: Store, named: str

@@ -162,6 +162,7 @@ def test_a_step_that_is_retried_in_time_reaches_no_error_plug(flow: LocalFlow) -
     assert (handle.result(), flow.results(on_error), flow.failures()) == (["a", "b"], [], [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", ["top", "middle", "bottom"])
 def test_a_rejection_ends_the_other_branches_at_any_depth(
     flow: LocalFlow, store: Store, level: str

@@ -126,6 +126,7 @@ def test_the_first_line_names_what_took_the_time(flow: LocalFlow) -> None:
     assert explanation().startswith("◆ 4h: ▄ 3h person at review for slow  ░ 1h queue or delay")
 
 
+@pytest.mark.slow
 @skips_time
 @pytest.mark.parametrize(
     ("action", "note", "share"),
@@ -345,6 +346,7 @@ def test_a_refresh_costs_the_same_in_a_larger_run(flow: LocalFlow) -> None:
     assert refresh("map", 6000) < 1.2 * refresh("map", 1500)
 
 
+@pytest.mark.slow
 @both_ways
 @pytest.mark.parametrize("plan", ["pay", "nested"])
 def test_a_failure_that_was_passed_on_opens_at_its_step(flow: LocalFlow, plan: str) -> None:

@@ -113,6 +113,7 @@ def test_other_limits_do_not_cover_the_composition(shop: LocalFlow) -> None:
     assert undecided(shop) == ["a", "b"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", ["reject", "cancel", "cancel run"])
 def test_a_final_end_frees_the_place(shop: LocalFlow, end: str) -> None:
     PLANS["inner"] = lambda: review.s("first")
@@ -164,6 +165,7 @@ def test_the_place_is_free_when_all_failed_steps_are_given_up(shop: LocalFlow) -
     assert undecided(shop) == ["next"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("end", ["errors rm", "cancel run", "retention"])
 def test_a_failed_order_can_be_ended(shop: LocalFlow, end: str) -> None:
     first, _ = fail_first(shop)
@@ -191,6 +193,7 @@ def test_an_order_that_is_omitted_or_closed_from_outside_frees_its_place(shop: L
     assert undecided(shop) == ["next"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("customers", ["ann ann ann ann", "eve ann ann ann"])
 def test_a_loop_keeps_its_place_through_all_rounds(shop: LocalFlow, customers: str) -> None:
     first, *later = customers.split()
@@ -273,6 +276,7 @@ def test_a_restored_backup_has_the_kept_and_the_inner_places(shop: LocalFlow) ->
     assert undecided(shop) == ["last", "next"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("task", [order, pair], ids=["shared", "own"])
 @pytest.mark.parametrize("renamed", ["orders.jobs", "sales.tasks"])
 def test_a_place_is_kept_under_a_new_name(shop: LocalFlow, task: Any, renamed: str) -> None:
@@ -302,6 +306,7 @@ def clean_up(failure: Failure | None) -> Composition[str]:
     return review.s("clean-up")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("state_url", "end"),
     [

@@ -299,6 +299,7 @@ def test_undo_after_a_command_does_not_revert_the_change_before_it(control, verb
     assert schedules.scheduled_socket(control, "other").spec.schedule == Schedule(every=60)
 
 
+@pytest.mark.slow
 def test_listings_have_pages_and_filters(control) -> None:
     for number in range(schedules.PAGE_SIZE + 1):
         save(control, f"t{number:03}")

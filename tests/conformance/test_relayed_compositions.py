@@ -102,6 +102,7 @@ def test_steps_are_recognised_without_their_positions(flow: LocalFlow, store: St
         assert positions(store.traffic.calls.find_steps([call])) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("named", ["all", "task", "relay"])
 def test_a_relayed_failure_is_one_failure_and_is_retried_at_its_step(
     flow: LocalFlow, store: Store, named: str

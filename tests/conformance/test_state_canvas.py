@@ -78,6 +78,7 @@ def rows(store: Store) -> dict[str, int]:
     return {name: len(store.dump()[name]) for name in tables}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", TREES)
 def test_canvas_result_equals_that_of_plain_functions(store: Store, name: str) -> None:
     ran = play(store, launch_commit(TREES[name], 5), seed=1)
@@ -253,6 +254,7 @@ def test_unsendable_result_fails_the_canvas(store: Store) -> None:
     assert "step 2 (b.mark): its input cannot be sent" in root.failure.message
 
 
+@pytest.mark.slow
 def test_oversized_result_fails_the_canvas_and_the_failure_is_forwarded(
     store: Store,
 ) -> None:

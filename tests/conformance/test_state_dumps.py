@@ -124,6 +124,7 @@ def test_settings_without_a_network_are_kept(dump: list[str], other: Store) -> N
     assert [age.who for age in other.retention.ages()] == ["ana"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "message"),
     [

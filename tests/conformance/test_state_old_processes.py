@@ -114,6 +114,7 @@ def old(state_url: str, tmp_path: Path, request: pytest.FixtureRequest) -> Itera
         yield OldDatabase(store)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("schema", "version", "release"),
     [
@@ -147,6 +148,7 @@ def test_running_processes_are_named_until_they_have_stopped(
     old.check_migrates()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("schema", "version"),
     [(19, "0.1.0"), (39, "0.5.0"), (43, "0.6.0"), (51, "0.7.0"), (55, "0.8.0")],
@@ -166,6 +168,7 @@ def test_a_worker_without_its_agent_runs_while_it_confirms(
     old.check_migrates()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("schema", [35, 43, 51, 55])
 def test_a_worker_of_a_lost_host_is_found_by_its_confirmation(
     old: OldDatabase, schema: int
@@ -239,6 +242,7 @@ def test_a_sender_is_refused_on_an_old_schema(old: OldDatabase) -> None:
     assert "flowctl db migrate" in caught.value.remedy
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("expires", [-5, 50, 2 * HOUR])
 def test_a_worker_that_outlived_the_upgrade_of_its_agent_is_named(
     old: OldDatabase, expires: int

@@ -186,6 +186,7 @@ def test_a_gather_continues_without_a_purged_value_which_is_late_when_restored(
     assert end_of(control, "v1") == ("cancelled", "omitted")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("for_good", [False, True])
 @pytest.mark.parametrize("delay", [0.0, 3600.0])
 def test_a_removed_message_is_cancelled(control: Control, for_good: bool, delay: float) -> None:
@@ -200,6 +201,7 @@ def test_a_removed_message_is_cancelled(control: Control, for_good: bool, delay:
     assert f"purged: a user removed it from {WORK}" in RunProgress(control, first).check().sentence
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("removed", ["socket", "processor", "network"])
 def test_inputs_stay_hidden_after_the_removal_of_their_task(control: Control, removed: str) -> None:
     first, worker = network().processors

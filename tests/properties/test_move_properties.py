@@ -86,6 +86,7 @@ def check_rest(world: MovingFleet) -> None:
             assert load[other.name] / other.slots >= without
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_work_spreads_without_a_drop_and_comes_to_rest(seed: int) -> None:
     luck = random.Random(seed)
@@ -109,6 +110,7 @@ def test_work_spreads_without_a_drop_and_comes_to_rest(seed: int) -> None:
     assert moved <= 2 * sum(world.load().values())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_the_fleet_recovers_from_anything_that_happens_during_moves(seed: int) -> None:
     luck = random.Random(seed)
@@ -151,6 +153,7 @@ def disturb(world: MovingFleet, luck: random.Random) -> None:
             world.broken.add(host.name)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("count", "concurrency"),
     [(8, 1), (8, 2), (1, 64), (60, 1), pytest.param(60, 4, marks=pytest.mark.slow)],

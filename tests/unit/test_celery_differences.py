@@ -199,6 +199,7 @@ def test_schedulers_that_would_not_run_are_listed() -> None:
     assert subjects(app) == ["RedBeat (redbeat_redis_url)"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("code", "feature"),
     [

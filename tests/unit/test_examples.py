@@ -71,6 +71,7 @@ def documented_names() -> set[str]:
     return found
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "kind", [client.Flow, client.Handle, client.Socket, client.Pattern, client.LocalRun]
 )

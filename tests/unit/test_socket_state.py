@@ -230,6 +230,7 @@ READERS = (
 )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("check", READERS, ids=lambda check: check.__name__.removeprefix("check_"))
 @pytest.mark.parametrize("reason", Reason, ids=lambda reason: reason.name.lower())
 def test_each_reason_reaches_each_reader(

@@ -121,6 +121,7 @@ def test_a_refused_send_is_logged_although_its_error_is_caught(bench: Bench) -> 
     assert log_until(bench, "\n").startswith("ERROR flowctl: other() was not sent")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("calls", [1, 4])
 def test_a_background_task_that_dies_is_logged(load: Any, calls: int) -> None:
     bench = load(HEAD + CODE, "start", place=PLACE, calls=calls)

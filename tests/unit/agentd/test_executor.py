@@ -113,6 +113,7 @@ def test_named_arguments_are_spread_by_signature(load: Any) -> None:
     assert bench.failure("pair", {"left": 1}, named=True)["type"] == "TypeError"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("body", "expected"),
     [
@@ -387,6 +388,7 @@ def test_modules_are_imported_from_the_given_paths_not_from_flowctl(
     assert [made.result("rows", 5), made.result("rows", 5)] == [[5, 1], [5, 2]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("code", "kind", "expected"),
     [
@@ -458,6 +460,7 @@ def deep(x):
     assert str(PROGRAM.parent) not in text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "kind"),
     [

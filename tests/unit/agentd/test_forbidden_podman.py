@@ -18,6 +18,7 @@ SHOW = "from agentd.host.resources import measure_host as m; from pathlib import
 SHOW += "r = m(Path('/')); print(repr(r.container_engine), repr(r.forbidden_engine))"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("program", "variable", "is_restricted", "shown"),
     [

@@ -91,6 +91,7 @@ def test_hooks_surround_each_kind_of_task_and_cannot_hide_its_failure(load: Any)
     assert text.endswith("ZeroDivisionError: division by zero\nstopped True\n")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("code", ["f.send()", "app.on_start(f.send)", "app.before_import(f.send)"])
 def test_a_send_outside_of_a_call_breaks_the_executor(benches: Any, code: str) -> None:
     bench = benches(code=f"{HEAD}@app.task\ndef f(): ...\n{code}", tasks=["f"])
@@ -164,6 +165,7 @@ async def resume() -> None:
 RESUME = "go.set(); print(answers.get())"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "start",
     [
@@ -189,6 +191,7 @@ def test_a_pool_sends_for_each_call_that_uses_it(load: Any) -> None:
         assert len(done.head["sends"]) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("first", "second"),
     [
@@ -214,6 +217,7 @@ def test_the_copy_of_a_network_sends_to_its_copies(load: Any) -> None:
     assert done.head["sends"][0][0] == "a-b-tasks.other"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("setup", "expected"),
     [

@@ -39,6 +39,7 @@ def passes(x): return [os.chdir in os.supports_fd, pickle.loads(pickle.dumps(os.
 NOTED = ["chdir", "fchdir", "umask", "signal", "alarm", "timer", "variable", "no variable"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("how", [*NOTED, "recursion", "timeout", "locale"])
 def test_the_next_call_sees_no_change(load: Any, how: str) -> None:
     bench = load(CODE, "changes", "sees")

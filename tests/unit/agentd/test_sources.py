@@ -70,6 +70,7 @@ def fetch(tmp_path: Path, log: BuildLog, url: str, ref: str = "", path: str = ""
     return fetch_code(source, cache=tmp_path / "cache", log=log, clock=SystemClock())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("ref", "text"),
     [("", "two"), ("main", "two"), ("side", "one"), ("v1", "one"), ("feature/x", "three")],

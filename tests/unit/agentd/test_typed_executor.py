@@ -98,6 +98,7 @@ def test_plain_functions_are_converted_only_on_request(
     assert bench.result("os.path:basename", "a/b") == "b"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("annotation", ["object()", "complex", "'Missing'", "'1 / 0'", "[int]"])
 def test_a_bad_annotation_fails_only_the_calls_of_its_task(load: Any, annotation: str) -> None:
     code = f"def bad(x: {annotation}): ...\ndef good(x: int) -> int: return x"

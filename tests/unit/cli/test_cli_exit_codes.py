@@ -87,6 +87,7 @@ def test_the_table_of_exit_codes(error: errors.FlowError, code: int) -> None:
     assert exit_codes.code_of(error) == code
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", [INTERRUPTED_IMPORT, INTERRUPTED_CLASS], ids=["exec", "class"])
 def test_ctrl_c_during_an_import_has_the_same_exit_code(tmp_path: Path, source: str) -> None:
     (tmp_path / "struck.py").write_text(source)

@@ -48,6 +48,7 @@ def test_several_apps_of_a_login_need_commas(flowctl: Command, command: str) -> 
     assert "separate the names with commas: --app shop,orders" in refused.err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "warning"),
     [
@@ -69,6 +70,7 @@ def test_an_unused_option_is_named(
     assert f"warning: {warning}\n" in flowctl(*command.split()).err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "warning", "needed"),
     [

@@ -105,6 +105,7 @@ def fulfil(name: str) -> Composition[str]:
     return charge.s(name)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["run", "call"])
 @pytest.mark.parametrize("choice", [0, 1], ids=["retry", "rm"])
 def test_a_held_call_names_the_failure_ahead_of_it(flow: LocalFlow, kind: str, choice: int) -> None:
@@ -119,6 +120,7 @@ def test_a_held_call_names_the_failure_ahead_of_it(flow: LocalFlow, kind: str, c
     assert second.result() == "second"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", ["run", "call"])
 def test_wait_fails_on_request_for_work_that_has_not_succeeded(flow: LocalFlow, kind: str) -> None:
     BROKEN.add("bad")
@@ -164,6 +166,7 @@ def lose_connection(*_: object, **__: object) -> int:
     raise BrokerUnavailable("no connection")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("plan", "is_all"), [("call", False), ("step", False), ("step", True), ("map", False)]
 )
@@ -236,6 +239,7 @@ def remind_later(name: str) -> None:
     remind.options(delay="1h").send(name)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("way", ["errors", "queue", "input", "record"])
 def test_a_retried_call_has_all_its_automatic_retries_again(flow: LocalFlow, way: str) -> None:
     control = flow._control

@@ -7,6 +7,7 @@ from flowctl.api import server
 from flowctl.cli.app import app
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("options", "warned"),
     [

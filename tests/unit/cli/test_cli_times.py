@@ -41,6 +41,7 @@ AROUND_CHANGES = st.builds(
 )  # fmt: skip
 
 
+@pytest.mark.slow
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(at=MOMENTS | AROUND_CHANGES)
 def test_printed_time_can_be_used_to_find_its_record(zone: str, at: datetime) -> None:
@@ -56,6 +57,7 @@ def test_printed_time_can_be_used_to_find_its_record(zone: str, at: datetime) ->
         assert begin <= at <= end < begin + unit, shown
 
 
+@pytest.mark.slow
 @settings(suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(age=st.timedeltas(timedelta(0), timedelta(days=300)))
 def test_short_times_mean_the_latest(zone: str, age: timedelta) -> None:

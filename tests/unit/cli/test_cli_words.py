@@ -87,6 +87,7 @@ def test_queues_and_tasks(flowctl: Command) -> None:
     assert "FUNCTION" in answer(flowctl, "show app orders")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("line", "expected"),
     [

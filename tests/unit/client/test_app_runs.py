@@ -101,6 +101,7 @@ ITEMS: dict[str, Callable[[], Any]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("item", ITEMS)
 def test_one_item_is_cancelled_with_the_own_runs(flow: LocalFlow, item: str) -> None:
     month = monthly(ITEMS[item](), omit_cancelled=True)
@@ -122,6 +123,7 @@ def test_the_step_of_an_item_is_cancelled_by_its_id(flow: LocalFlow) -> None:
     assert (len(DONE), flow.failures()) == (2, [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("broken", ["a", "ab", "b"])
 @pytest.mark.parametrize("waited", ["1s", "2h"])
 @on_sqlite
@@ -181,6 +183,7 @@ WAITING: dict[str, Callable[[], Any]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("plan", WAITING)
 @on_sqlite
 def test_a_delayed_call_is_found_by_its_input(flow: LocalFlow, plan: str) -> None:

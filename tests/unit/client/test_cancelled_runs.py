@@ -78,6 +78,7 @@ def test_the_clean_up_of_a_failure_continues_when_that_is_given_up(flow: LocalFl
     assert run_states.read(flow._control, handle.id).status is RunStatus.CANCELLED
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("plan", ["guarded", "nested"])
 def test_it_is_too_late_to_cancel_during_the_clean_up_of_a_success(
     flow: LocalFlow, plan: str
@@ -100,6 +101,7 @@ def guarded():
     return work.s("pay").always(tidy, "slow")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("parts", "is_too_late"),
     [

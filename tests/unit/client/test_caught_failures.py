@@ -236,6 +236,7 @@ FINAL = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", FINAL)
 def test_a_final_failure_is_reported_once_and_ends_with_a_replay(
     flow: LocalFlow, case: str

@@ -125,6 +125,7 @@ def test_a_replay_plan_counts_each_task_once(flow, shop):
     assert {followers.calls for followers in reached.values()} == {1}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", ['"tea"', '{"item": "tea"}'])
 def test_a_step_is_retried_with_its_first_argument_or_with_all(flow, shop, text):
     handle = shop.checkout.send(shop.Order(1, ["pot"]))

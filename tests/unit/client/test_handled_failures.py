@@ -166,6 +166,7 @@ def test_a_failure_without_a_dead_letter_is_reported_until_its_run_is_given_up(
     assert checks.failed_runs(control) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("entry", ["rescued.start", "lettered.start", "p.refuse"])
 def test_a_dead_letter_or_an_error_plug_is_enough(cuts: LocalFlow, entry: str) -> None:
     cuts.send(entry, 1)

@@ -239,6 +239,7 @@ def test_half_a_character_is_replaced_and_logged(caplog: pytest.LogCaptureFixtur
     assert "half a character" in caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rest", [rb'"\ud83d"', b"NaN", b"1e999", b'"\xff"', b'1, "a": 2'])
 def test_a_raw_body_arrives_whole_and_once_whatever_its_json_is(rest: bytes) -> None:
     body = b'{"id": 7, "a": %b}' % rest

@@ -124,6 +124,7 @@ def test_an_added_gather_collects_values_that_took_a_single_way(run):
     assert run.flow.results("p.all") == [[20, 50]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("plugs", "value", "stream"),
     [

@@ -129,6 +129,7 @@ def test_a_collection_omits_a_failed_part_if_told_to(flow, shop):
     assert [call.socket for call in flow.failures()] == ["tasks.price"]
 
 
+@pytest.mark.slow
 def test_plugs_and_gathers_receive_the_result_of_a_composition(flow, shop, tmp_path):
     orders = [shop.Order(1, ["tea"]), shop.Order(2, []), shop.Order(3, ["pot"])]
     handle = shop.split.send(orders)
@@ -181,6 +182,7 @@ def test_a_step_inside_an_omitted_part_is_not_retried(flow, shop, tmp_path):
         retrying.retry(flow._control, errors(flow), named=True)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("first", ["tea", "pot"], ids=["ended", "open"])
 def test_the_key_of_a_composition_of_other_tasks_is_refused(flow, shop, first):
     priced = shop.price.map([first]).send(key="one")
@@ -360,6 +362,7 @@ def test_a_cancelled_task_is_not_awaited_by_its_gather(flow, shop):
     assert has_incomplete_gather(flow)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("socket", ["tasks.price", "tasks.checkout", "tasks.plugged"])
 def test_a_removed_failure_of_a_composition_is_not_awaited_by_its_gather(flow, shop, socket):
     handle = shop.split.send([shop.Order(1, ["pot"]), shop.Order(2, [])])

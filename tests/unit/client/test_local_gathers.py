@@ -58,6 +58,7 @@ def failure_types(flow):
     return sorted({call.failure.type for call in found if call.failure} - {"skipped"})
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("stream", [False, True])
 def test_a_gather_gets_the_values_of_routes_that_meet_again(start, seed, stream):
@@ -151,6 +152,7 @@ def test_a_replayed_value_starts_no_second_gather(start):
 FORK = ["take price", "take right", "price pair argument=a", "right pair argument=b"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("join", [{}, {"join": {"by": "run"}}, {"wait": "all"}])
 @pytest.mark.parametrize("take", ["same", "each"])
 def test_a_join_pairs_the_values_of_one_fork_also_after_a_failure(start, monkeypatch, join, take):

@@ -118,6 +118,7 @@ def test_each_app_has_its_own_choice(local_flow, shop):
     assert calls_in_an_hour(local_flow, shop.relay, shop.digest) == [0, 3]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("schedules", "error", "message"),
     [

@@ -137,6 +137,7 @@ def recorded_input(flow: LocalFlow, call: Call) -> Any:
     return value_of(Value(as_json(repeating.read_input(flow._control, call))), flow._control)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "size", [pytest.param(SIZES[0], marks=pytest.mark.slow), *SIZES[1:]], ids=str
 )

@@ -116,6 +116,7 @@ def test_removed_steps_are_omitted_only_if_they_fail_after_their_return(flow, sh
     assert handle.result() == prices
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("command", ["cancel --run", "errors rm"])
 def test_a_run_that_was_given_up_stays_ended(flow, shop, tmp_path, command):
     control, first = flow._control, stopped_run(flow, shop)

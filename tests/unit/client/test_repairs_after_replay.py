@@ -89,6 +89,7 @@ def test_a_replay_by_tag_reports_that_it_skips_an_undone_saga(flow):
     assert DONE == ["create", "undo"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("task", [charge, bill, provision])
 @pytest.mark.parametrize("key", ["k", ""])
 def test_removing_a_replayed_failure_warns_if_that_frees_a_key(flow, task, key):

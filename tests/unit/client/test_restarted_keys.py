@@ -185,6 +185,7 @@ def test_a_failed_undo_is_repaired_first(flow: LocalFlow) -> None:
     assert DONE == ["create", "undo", "create", "a"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("separate", [False, True])
 @pytest.mark.parametrize("task", [charge, bill])
 def test_a_task_starts_a_key_again(flow: LocalFlow, task: Any, separate: bool) -> None:
@@ -210,6 +211,7 @@ def fail_in_a_run(flow: LocalFlow, task: Any = charge) -> list[Call]:
     return [failed]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("once", [False, True])
 @pytest.mark.parametrize("is_sent", [False, True])
 @pytest.mark.parametrize("task", [charge, charge_untracked])

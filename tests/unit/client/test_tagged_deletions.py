@@ -110,6 +110,7 @@ def test_the_key_of_a_deleted_run_starts_again(flow: LocalFlow) -> None:
     assert bill.options(key="k").call(GONE) == composition.call(key="k") == GONE
 
 
+@pytest.mark.slow
 @on_sqlite
 @pytest.mark.parametrize("is_shared", [False, True])
 @pytest.mark.parametrize("task", [notify, bill])

@@ -30,6 +30,7 @@ def orders(field: str, *values: object) -> list[dict[str, object]]:
     return [{"id": n, field: values[n % len(values)]} for n in range(200)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", PLANTED)
 def test_a_planted_cause_is_found_among_noise(name: str) -> None:
     assert subjects(trial(1, 600, 0.01, PLANTED[name])) == [PLANTED[name].about]

@@ -37,6 +37,7 @@ def test_equal_code_is_promoted_within_ten_minutes() -> None:
     assert actions(Code(), Code(), 600, seeds=15) == {Action.PROMOTE: 15}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("old", "new", "limit", "words"),
     [
@@ -133,6 +134,7 @@ def burst(seed: int, old: float, new: float, *, is_new_first: bool) -> Evidence:
     return evidence
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_new_first", [False, True])
 def test_one_burst_is_judged_when_all_its_calls_have_ended(is_new_first: bool) -> None:
     def action(evidence: Evidence, seconds: float, *running: RunningCall) -> Action:
@@ -195,6 +197,7 @@ def test_sockets_are_compared_separately() -> None:
     assert release(traffic(1, quick, slower))[0].reason.startswith("price.report is slower")
 
 
+@pytest.mark.slow
 def test_a_busy_socket_does_not_hide_a_rare_one_that_fails() -> None:
     old, new = (with_second("price.refund", 0.01, code) for code in (SOUND, Code(1)))
     assert actions(old, new, 900) == {Action.WITHDRAW: 2}

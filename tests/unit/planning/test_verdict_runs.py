@@ -13,6 +13,7 @@ SOUND = Fault(0)
 FAILURES = ("fails", "is caught", "is retried", "is retried for an hour")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("shape", "kind", "place"), list(product(SHAPES, (*FAILURES, "is slow"), ("first", "last")))
 )

@@ -84,6 +84,7 @@ def objects(*cells: object) -> pd.Index:
     return pd.Index(cells, dtype=object, tupleize_cols=False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "values",
     [

@@ -228,6 +228,7 @@ TOO_MUCH = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", TOO_MUCH)
 def test_unbounded_expansion_is_rejected_with_a_clear_message(name: str) -> None:
     text, sentence = TOO_MUCH[name]

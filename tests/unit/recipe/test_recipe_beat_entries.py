@@ -45,6 +45,7 @@ def sockets(spec: NetworkSpec) -> dict[str, str]:
     }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_released", [False, True])
 @pytest.mark.parametrize("names", [("a", "b", "c"), ("a b", "a.b", "job"), ("job", "b", "c")])
 def test_entries_keep_their_sockets_in_any_order_and_company(names, is_released: bool) -> None:

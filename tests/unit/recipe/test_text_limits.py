@@ -13,6 +13,7 @@ from flowctl.recipe.pyfi.convert import convert
 LONG = "x" * 100_000
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("value", "reason"),
     [

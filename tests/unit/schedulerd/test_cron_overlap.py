@@ -93,6 +93,7 @@ def test_runs_overlap_by_default(floor):
     assert [floor.after(10) for _ in range(3)] == [1, 1, 1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("status", [None, CallStatus.RUNNING, CallStatus.RETRYING])
 def test_skip_omits_due_times_while_a_run_is_queued_runs_or_is_retried(floor, status):
     floor.schedule(every=10, overlap=Overlap.SKIP, catchup=Catchup.ALL)
@@ -152,6 +153,7 @@ def test_a_run_lasts_while_a_worker_holds_its_first_message(floor):
     assert floor.after(10) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("searched", "few"), [(1000, 1000), (1000, 0), (1, 0)])
 def test_an_earlier_run_that_is_reopened_holds_the_schedule(floor, monkeypatch, searched, few):
     monkeypatch.setattr("flowctl.state.calls.runs.FEW_OPEN_CALLS", few)
@@ -257,6 +259,7 @@ def test_a_backfill_runs_each_due_time_once(floor):
     assert [entry.action for entry in change_log.history(floor.control)] == ["backfill"] * 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("overlap", EXCLUSIVE)
 def test_a_backfill_respects_overlap_and_a_pause_stops_it(floor, overlap):
     floor.schedule(cron="@daily", overlap=overlap)

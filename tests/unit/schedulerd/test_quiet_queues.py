@@ -87,6 +87,7 @@ def test_quiet_queues_are_checked_in_rotation_and_all_are_reported(stand: Stand)
     assert queried == set(stand.depths)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "values",
     [{"busy": 1}, {"executors": 0}, {"reason": "a queue is full"}, {"status": WorkerStatus.PAUSED}],

@@ -106,6 +106,7 @@ def test_unchanged_samples_are_still_repeated_in_time(leader: Leader) -> None:
     assert {(second.at - first.at).seconds, (third.at - second.at).seconds} == {stats.STALE}
 
 
+@pytest.mark.slow
 def test_a_failed_worker_is_noticed_at_once_and_its_alert_outlasts_the_next_rest(
     leader: Leader,
 ) -> None:

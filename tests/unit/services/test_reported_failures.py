@@ -111,6 +111,7 @@ def shop(control: Control) -> Shop:
     return Shop(control)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("socket", ["", "p.mail", "inner.complete", "outer.start"])
 def test_each_step_succeeds_once_whichever_failure_is_retried(shop: Shop, socket: str) -> None:
     shop.send("outer.start")

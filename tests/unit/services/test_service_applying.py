@@ -112,6 +112,7 @@ def test_another_ref_gets_its_own_commit(me: Control, repository: Repository) ->
     assert spec(me).source.commit == repository.first
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("restart", "name"), [(processors.restart, "p"), (network_requests.restart, "n")]
 )

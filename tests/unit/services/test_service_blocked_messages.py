@@ -75,6 +75,7 @@ def close_gate(control: Control) -> None:
 LIMITED = (SocketSpec(name="do", task="do", queue=QueueLimits(max_length=2)),)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("act", "why"),
     [

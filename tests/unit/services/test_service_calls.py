@@ -71,6 +71,7 @@ def serve(control: Control, socket: Socket, status: CallStatus, **fields: Any) -
     return [message.id for message in messages]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "status",
     [CallStatus.FINISHED, CallStatus.FAILED, CallStatus.RUNNING, CallStatus.RETRYING, CallStatus.WAITING],

@@ -125,6 +125,7 @@ def test_a_running_call_that_has_ended_does_not_wait_for_other_workers(
     assert cancellations.await_workers(control, [sent, run]) == ("w1",)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("whole", [False, True])
 @pytest.mark.parametrize("is_recorded", [False, True])
 @pytest.mark.parametrize(("network", "expected"), [("other", ()), ("shop", ("w1",))])

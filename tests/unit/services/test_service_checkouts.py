@@ -44,6 +44,7 @@ def checkout_of(root: Path) -> Checkout:
     return checkout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("file", "is_dirty"),
     [

@@ -39,6 +39,7 @@ def test_a_run_of_many_calls_does_not_hide_the_others(
     assert (found[0], sorted(found[1:])) == ("large", ["one", "two"])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["no/such", "no/such/one", "/", "a/"])
 @pytest.mark.parametrize("kind", KINDS)
 def test_unknown_name_gives_a_user_facing_error(control: Control, kind: str, name: str) -> None:

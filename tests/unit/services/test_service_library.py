@@ -173,6 +173,7 @@ def test_entries_are_found_and_deleted(user: Control) -> None:
     assert library.add(user, "rows", ["parse"]).version == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", sorted({entry.name for entry in library.builtin()}))
 def test_the_first_version_of_an_included_entry_is_updated(user: Control, name: str) -> None:
     insert(user, f"{name}@1")

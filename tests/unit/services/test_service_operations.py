@@ -113,6 +113,7 @@ def run(control: Control, operation: Operation) -> None:
     operation.run(control.for_user("cli", f"flowctl {command}"), address, argument)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "operation",
     sorted(OPERATIONS, key=lambda operation: not CASES[command_of(operation)][2]),

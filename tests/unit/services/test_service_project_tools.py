@@ -520,6 +520,7 @@ def test_further_requirements_use_the_index_of_the_project(
 GROUPS = '[dependency-groups]\nmain = ["top"]\ndev = ["own"]\n'
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "kind",
     ["plain", *(pytest.param(kind, marks=pytest.mark.slow) for kind in ("uv", "locked"))],

@@ -247,6 +247,7 @@ def test_a_host_reports_what_it_lacks_or_does_not_allow(me: Control, project: Pa
             build(assignment(me), settings=replace(me.settings, allowed_sources=allowed))
 
 
+@pytest.mark.slow
 def test_values_of_an_env_file_reach_only_executors(me: Control, project: Path) -> None:
     write(project, {".env": "DEBUG=true\nAPI_TOKEN=hunter22\nA=file\nFLOWCTL_STATE=x\n"})
     top = {"env_file": ".env", "env": {"A": "${a}", "B": "network"}, "variables": {"a": "one"}}

@@ -70,6 +70,7 @@ CHANGES: list[tuple[Role, Act]] = [
 ORDER = (Role.VIEWER, Role.OPERATOR, Role.DEVELOPER, Role.ADMIN)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("needed", "act"), CHANGES)
 def test_a_change_needs_the_right_that_its_kind_needs(
     control: Control, needed: Role, act: Act

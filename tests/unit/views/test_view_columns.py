@@ -61,6 +61,7 @@ VALUES = st.one_of(
 )
 
 
+@pytest.mark.slow
 @given(st.lists(VALUES), st.booleans())
 def test_sorting_is_a_permutation_with_missing_values_last(
     values: list[object], reverse: bool

@@ -245,6 +245,7 @@ def test_new_executors_leave_a_place_for_the_call_of_an_old_one(tmp_path: Path) 
     crew.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("code", [CODE, "import nothing_of_this_name"], ids=["loads", "fails"])
 def test_start_of_a_replaced_executor_is_not_reported_for_the_new_code(
     stand: Stand, code: str

@@ -61,6 +61,7 @@ def test_the_spare_executor_serves_once_and_in_the_folder_of_its_worker(
         second.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reason", ["variables", "memory", "interpreter", "ended"])
 def test_another_executor_starts_if_the_spare_does_not_suit(
     identity: Identity, spare: psutil.Process, reason: str

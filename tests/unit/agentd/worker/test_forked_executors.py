@@ -72,6 +72,7 @@ def test_a_crash_has_its_status_and_kills_only_its_own_descendants(start: Start)
     assert alive == {server, result["pid"]}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("imported", "named"),
     [

@@ -70,6 +70,7 @@ def stand(request: Any, tmp_path_factory: pytest.TempPathFactory) -> Iterator[St
     made.crew.close()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES)
 def test_an_exception_decides_the_retry_and_releases_the_locals(stand: Stand, case: Case) -> None:
     call = stand.start(case.raised)

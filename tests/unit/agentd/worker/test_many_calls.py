@@ -145,6 +145,7 @@ INTERRUPTIBLE = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", INTERRUPTIBLE)
 def test_timeout_and_cancellation_end_only_their_call(start: Start, kind: str) -> None:
     stand = start(INTERRUPTIBLE[kind])

@@ -40,6 +40,7 @@ def output_at_exit(folder: Path, **source: object) -> str:
     return (folder / "out").read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("writer", WRITERS)
 def test_nothing_that_the_code_holds_is_lost(tmp_path: Path, writer: str) -> None:
     assert output_at_exit(tmp_path, code=HEAD + WRITERS[writer]) == "kept"

@@ -131,6 +131,7 @@ def test_a_backlog_keeps_all_slots_busy_and_is_delivered_once(seconds: float) ->
     assert simulation.deliveries < 1.1 * len(sends)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pause", [0.0, 1.0])
 @pytest.mark.parametrize("seconds", [0.1, 30.0])
 def test_a_batch_after_quick_calls_is_split_evenly(pause: float, seconds: float) -> None:

@@ -62,6 +62,7 @@ def texts(spec: NetworkSpec, kind: str, name: str) -> dict[str, str]:
     return {field.name: field.text for field in fields(spec, kind, name)}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("kind", "name"), OBJECTS)
 def test_the_text_of_each_field_reads_back(kind: str, name: str) -> None:
     for field in fields(NETWORK, kind, name):

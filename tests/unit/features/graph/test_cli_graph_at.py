@@ -48,6 +48,7 @@ def test_the_document_names_the_time_and_what_is_unknown(flowctl: Command) -> No
     assert found["vertices"][0]["live"]["running"] is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("words", "code", "expected"),
     [

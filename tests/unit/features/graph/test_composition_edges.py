@@ -116,6 +116,7 @@ def edge_text(source: str, target: str, calls: float, *, is_catch: bool) -> str:
     return f"{source.split('.')[1]}{'!' if is_catch else '>'}{target.split('.')[1]}{count}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", CASES)
 def test_scheduler_learns_each_edge_with_its_calls(case: str) -> None:
     with LocalFlow() as flow:
@@ -143,6 +144,7 @@ def test_scheduler_learns_each_edge_with_its_calls(case: str) -> None:
     assert edges == set(CASES[case][1].split())
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("case", CASES)
 def test_run_has_the_edges_that_it_has_passed(case: str) -> None:
     with LocalFlow() as flow:

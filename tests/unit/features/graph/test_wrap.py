@@ -25,6 +25,7 @@ def scattered_graph(seed: int):
 GRAPHS = [graph(*R1), graph(*FAN), *(scattered_graph(seed) for seed in range(6))]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("of", GRAPHS, ids=lambda of: f"{len(of.vertices)}")
 @pytest.mark.parametrize("width", [48, 60, 80, 120])
 @pytest.mark.parametrize("plain", [False, True])
@@ -60,6 +61,7 @@ def join(left: str, right: str) -> str:
     return left.removesuffix(glyph + letter) + right[ROOM:]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("of", GRAPHS, ids=lambda of: f"{len(of.vertices)}")
 @pytest.mark.parametrize("plain", [False, True])
 def test_compressed_rows_have_the_same_content(of, plain):

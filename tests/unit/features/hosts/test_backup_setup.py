@@ -187,6 +187,7 @@ def planned_update(
     return update, hosts
 
 
+@pytest.mark.slow
 def test_an_upgrade_offers_backups_and_new_settings(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -198,6 +199,7 @@ def test_an_upgrade_offers_backups_and_new_settings(
     assert list(update.warnings())[-1][1].endswith("add --backups none")
 
 
+@pytest.mark.slow
 def test_an_upgrade_offers_no_backups_after_they_were_declined(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -210,6 +212,7 @@ def test_an_upgrade_offers_no_backups_after_they_were_declined(
         assert [host.job for host in hosts.values()] == [BackupJob(), BackupJob()]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("before", "after"), [("03:15", TIME), ("01:00", "01:00"), (TIME, TIME)])
 def test_an_upgrade_moves_only_the_former_time_of_the_backups(
     control: Control, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, before: str, after: str

@@ -255,6 +255,7 @@ def test_refusals_of_a_webhook_name_the_cause_but_not_the_address(
     assert "hunter2" not in error + caplog.text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("url", "cause"),
     [

@@ -113,6 +113,7 @@ def open_site(control: Control, declare: Callable[..., None], term: int) -> Open
     return make
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("usual", "spec", "seconds", "words"),
     [
@@ -172,6 +173,7 @@ def test_a_hung_call_is_named_in_the_same_words_everywhere(open_site: Open) -> N
     assert status.read(control).problems == ()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("usual", "waiting", "timeout", "expected"),
     [
@@ -196,6 +198,7 @@ def test_a_call_is_judged_by_its_task_and_by_what_waits(
     assert site.seconds_to_alert(1500) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("is_held", [False, True])
 def test_the_backlog_of_a_paused_task_is_no_stall(open_site: Open, is_held: bool) -> None:
     site = open_site(
@@ -263,6 +266,7 @@ def test_calls_that_never_start_are_a_stall_with_the_reason_of_the_worker(open_s
     assert site.stalls() == [f"{text}: the value store does not respond"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("reason", "is_running", "expected"),
     [
@@ -286,6 +290,7 @@ def test_held_calls_count_only_if_they_wait_for_other_calls(
     assert site.seconds_to_alert(600) == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("spec", "place", "has_alert"),
     [
@@ -341,6 +346,7 @@ def _busy_with_an_old_worker(site: Site, _seconds: int) -> None:
     site.report(None, busy=1)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "state",
     [
@@ -455,6 +461,7 @@ def test_a_wait_for_a_queue_does_not_excuse_a_hung_call(open_site: Open) -> None
     assert f"call {CALL[:12]}" in site.stalls()[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("size", "expected"), [(5, 240), (20, 240), (40, 480)])
 def test_a_batch_is_judged_by_whole_batches(open_site: Open, size: int, expected: int) -> None:
     site = open_site(sockets=(SocketSpec(name="rows", task="rows", batch=Batch(size=40)),))
