@@ -69,7 +69,7 @@ check: $(VENV)/.installed-dev  ## Check format, lint, import rules and types
 
 PART := slow
 PARALLEL_PARTS = $(filter-out oldest hosts libraries,$(PART))
-test-slow: $(VENV)/.installed-dev  ## Run all other tests (PART="kills ssh" selects parts; see tests/README.md)
+test-slow: $(VENV)/.installed-dev  ## Run the other tests of CI (PART="kills ssh" selects parts; see tests/README.md)
 	@$(SUBMAKE) --keep-going $(patsubst %,.%-tests,$(filter oldest hosts libraries,$(PART))) $(if $(PARALLEL_PARTS),.slow-tests)
 
 OLDEST_COCKPIT := $(patsubst %,tests/tui/test_tui_%.py,basics keyboard textual_internals themes)

@@ -25,7 +25,7 @@ class Difference(msgspec.Struct, forbid_unknown_fields=True):
     reason: str
     edits: list[Edit] = []
     omits: list[str] = []
-    """Test files, or tests as `FILE::NAME`, that no edit can make apply."""
+    """Test files, or the beginnings of IDs such as `FILE::NAME`, that no edit can make apply."""
 
 
 def of_release(version: str) -> list[Difference]:

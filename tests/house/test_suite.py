@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from hypothesis import settings
 
-from tests.suite.parts import main_uses
+from tests.suite.parts import listed, names_of
 from tests.support.projects import write
 
 ROOT = Path(__file__).parents[2]
@@ -20,6 +20,7 @@ SUITE = {
 tests/acceptance/test_b.py::test_feature
 tests/acceptance/test_b.py::test_pair[embedded]
 """,
+    "tests/suite/extended.txt": "tests/acceptance/test_b.py large",
     "tests/unit/test_a.py": """
 import pytest
 
@@ -53,7 +54,7 @@ def test_cluster(): ...
 
 def test_feature(): ...
 
-@pytest.mark.parametrize("pair", ["embedded", "servers"])
+@pytest.mark.parametrize("pair", ["embedded", "servers", "large"])
 def test_pair(pair): ...
 """,
 }
@@ -87,7 +88,13 @@ def passed(output: str) -> list[str]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("part", "expected"), [("quick", QUICK), ("slow", SLOW), ("containers", ["test_container"])]
+    ("part", "expected"),
+    [
+        ("quick", QUICK),
+        ("slow", SLOW),
+        ("containers", ["test_container"]),
+        ("extended", ["test_pair[large]"]),
+    ],
 )
 def test_a_part_runs_only_its_tests(suite: Path, part: str, expected: list[str]) -> None:
     assert passed(run(suite, "--part", part).stdout) == expected
@@ -95,8 +102,16 @@ def test_a_part_runs_only_its_tests(suite: Path, part: str, expected: list[str])
 
 @pytest.mark.slow
 def test_each_main_use_is_a_test() -> None:
-    done = run(ROOT, "--collect-only", *main_uses())
+    done = run(ROOT, "--collect-only", *listed("main_uses"))
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.slow
+def test_each_line_of_the_extended_part_names_a_test() -> None:
+    files = {line.split()[0].partition("::")[0] for line in listed("extended")}
+    tests = run(ROOT, "--collect-only", "-qq", *files).stdout.splitlines()
+
+    assert listed("extended") - {name for test in tests for name in names_of(test)} == set()
 
 
 @pytest.mark.slow

@@ -3,12 +3,13 @@
 Each test is in exactly one part. The first rule that applies decides:
 
 1. `quick`, if `main_uses.txt` names the test;
-2. the closest mark `slow("PART")`;
-3. a fixture in `_BY_FIXTURE`;
-4. the folder, in `_BY_FOLDER`;
-5. `servers`, if the test uses RabbitMQ or Postgres;
-6. `long`, if the test has the mark `slow`: it takes more than half a second;
-7. otherwise `quick`.
+2. `extended`, if `extended.txt` names the test;
+3. the closest mark `slow("PART")`;
+4. a fixture in `_BY_FIXTURE`;
+5. the folder, in `_BY_FOLDER`;
+6. `servers`, if the test uses RabbitMQ or Postgres;
+7. `long`, if the test has the mark `slow`: it takes more than half a second;
+8. otherwise `quick`.
 """
 
 from __future__ import annotations
@@ -34,6 +35,7 @@ SLOW_PARTS = {
 }
 """In the order in which they run: short tests come last, so that parallel processes end together."""
 ON_REQUEST = {
+    "extended": "costly tests of code that other tests guard too",
     "hosts": "clusters on bare hosts and in `make faults`, which take long and need an idle machine",
     "libraries": "forks after the import of large packages, which are downloaded",
 }
@@ -82,7 +84,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--part",
         action="append",
         choices=(QUICK, "slow", *SLOW_PARTS, *ON_REQUEST),
-        help="run only this part of the tests; slow is all but quick, hosts and libraries; can be repeated",
+        help="run only this part of the tests; slow is all but quick, extended, hosts and libraries; can be repeated",
     )
 
 
@@ -91,7 +93,7 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     if _requested_parts(config) != {QUICK} or not collection_path.name.startswith("test_"):
         return None
     file = collection_path.relative_to(_ROOT).as_posix()
-    has_main_use = any(name.startswith(f"{file}::") for name in main_uses())
+    has_main_use = any(name.startswith(f"{file}::") for name in listed("main_uses"))
     return True if _part_of_folder(file) and not has_main_use else None
 
 
@@ -128,6 +130,9 @@ def part_of(item: pytest.Item) -> str:
     """Return the name of the part that a test is in."""
     if is_main_use(item):
         return QUICK
+    if not listed("extended").isdisjoint(names_of(item.nodeid)):
+        return "extended"
+
     marks = list(item.iter_markers("slow"))
     if part := next((mark.args[0] for mark in marks if mark.args), None):
         if part not in SLOW_PARTS:
@@ -145,14 +150,20 @@ def part_of(item: pytest.Item) -> str:
 
 def is_main_use(item: pytest.Item) -> bool:
     """Return whether `main_uses.txt` names a test."""
-    function = item.nodeid.partition("[")[0]
-    return item.nodeid in main_uses() or function in main_uses()
+    return not listed("main_uses").isdisjoint(names_of(item.nodeid))
+
+
+def names_of(test: str) -> list[str]:
+    """Return the lines by which a list can name the test with this ID."""
+    function, _, case = test.removesuffix("]").partition("[")
+    places = (function.partition("::")[0], function)
+    return [test, *places, *(f"{place} {word}" for place in places for word in case.split("-"))]
 
 
 @cache
-def main_uses() -> frozenset[str]:
-    """Return the names in `main_uses.txt`."""
-    lines = Path(__file__).with_name("main_uses.txt").read_text().splitlines()
+def listed(name: str) -> frozenset[str]:
+    """Return the lines of the list `NAME.txt`."""
+    lines = Path(__file__).with_name(f"{name}.txt").read_text().splitlines()
     return frozenset(line for line in lines if line and not line.startswith("#"))
 
 

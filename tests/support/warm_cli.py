@@ -28,16 +28,17 @@ import time
 import traceback
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from importlib import import_module
+from importlib import import_module, reload
 from pathlib import Path
 from typing import IO, Any, NoReturn
 
 from agentd.system import linux
 from flowctl.__main__ import main
+from flowctl.base import failpoints
 
 ROOT = Path(__file__).parents[2]
-OWN = ("LANG", "LC_ALL", "LC_CTYPE", "PYTHONIOENCODING", "PYTHONUTF8", "FLOWCTL_FAILPOINT")
-"""Variables that are read when Python or flowctl is imported."""
+OWN = ("LANG", "LC_ALL", "LC_CTYPE", "PYTHONIOENCODING", "PYTHONUTF8")
+"""Variables that are read when Python starts."""
 OWN_OF_DAEMONS = (*OWN, "PYTHONPATH")
 RUN_MODULE = "--run-module"
 """As the first word: run the module of the next word in place of the command line."""
@@ -294,6 +295,7 @@ def _become(
     os.environb.clear()
     os.environb.update(environment)
     time.tzset()
+    reload(failpoints)  # it reads its variable at the import
     sys.path[0] = str(Path.cwd())
     sys.argv = ["flowctl", *map(os.fsdecode, words)]
 
