@@ -39,8 +39,8 @@ from flowctl.state.db.traffic_tables import CallRow
 SENT = "sent"
 """The action of the event that names the sender of a separate call."""
 _STATUS = 'SELECT id, status FROM "call" WHERE id = {0}'
-_SENT = """SELECT parent, id FROM "call"
-WHERE parent = {0} AND parent <> '' AND plug = '' AND replays = ''"""
+_SENT = """SELECT parent FROM "call"
+WHERE parent {among} AND parent <> '' AND plug = '' AND replays = ''"""
 _WITHOUT_RESULT = (CallStatus.FAILED, CallStatus.CANCELLED)
 _DELAYED = "SELECT message_id FROM timer WHERE message_id = {0}"
 _Sent = TypeVar("_Sent", Call, Message)
@@ -100,8 +100,14 @@ def _note_senders(database: Database, senders: Sequence[Finished]) -> None:
 
 def count_sent_earlier(database: Database, outcomes: Sequence[Finished]) -> Mapping[str, int]:
     """Count the calls that these have sent before their outcomes, by sender."""
-    senders = [(outcome.call.id,) for outcome in outcomes if outcome.may_have_sent]
-    return Counter(parent for parent, _ in look_up(database, _SENT, senders)) if senders else {}
+    senders = [outcome.call.id for outcome in outcomes if outcome.may_have_sent]
+    if not senders:
+        return {}
+
+    # Not `look_up`: in its join, Postgres compares all pairs while its statistics are outdated.
+    among, keys = database.driver.among(senders)
+    rows = database.execute(_SENT.format(among=among), keys).fetchall()
+    return Counter(parent for (parent,) in rows)
 
 
 def add_outputs(database: Database, counts: Mapping[str, int]) -> None:
