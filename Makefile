@@ -4,7 +4,7 @@ BIN := $(VENV)/bin
 PY := $(BIN)/python
 SECONDS_ := $(or $(SECONDS),60)
 # More than the two cores of CI: tests of the cockpit and of daemons wait half of the time.
-PROCESSES := 4
+PROCESSES := 5
 # The quick tests wait less, and each process needs a quarter of a minute to collect them.
 QUICK_PROCESSES := 3
 PYTEST = -m pytest -q --dist loadgroup --no-loadscope-reorder --durations=10 --junitxml=build/durations/$(patsubst .%,%,$@).xml

@@ -16,7 +16,7 @@ SET LOCAL auto_explain.log_analyze = on; SET LOCAL auto_explain.log_min_duration
 
 
 def test_redelivered_calls_are_not_compared_with_each_recorded_step(postgres_migrated_url):
-    steps = [stores.call(f"step{number}", parent=f"call{number}") for number in range(2000)]
+    steps = [stores.call(f"step{number}", parent=f"call{number}") for number in range(10_000)]
     senders = [step.parent for step in steps[:300]]
     outcomes = [replace(stores.finished_commit(sender), may_have_sent=True) for sender in senders]
 
