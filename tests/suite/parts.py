@@ -132,7 +132,10 @@ def part_of(item: pytest.Item) -> str:
         return QUICK
     if not listed("extended").isdisjoint(names_of(item.nodeid)):
         return "extended"
+    return _part_of_unlisted(item)
 
+
+def _part_of_unlisted(item: pytest.Item) -> str:
     marks = list(item.iter_markers("slow"))
     if part := next((mark.args[0] for mark in marks if mark.args), None):
         if part not in SLOW_PARTS:
