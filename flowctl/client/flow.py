@@ -361,7 +361,7 @@ class Flow:
                 `wait`, a processor cannot start; the commit is that of a late pipeline.
         """
         _require_cluster("Flow.apply")
-        from flowctl.services.networks import release_order
+        from flowctl.services.networks import older_commits
         from flowctl.services.networks.checkouts import with_checkout
 
         control = self._session.control.with_comment(comment)
@@ -372,7 +372,7 @@ class Flow:
         timeout = timeout_seconds(timeout)
         with within(timeout or None):
             plans = applying.plan(control, [with_checkout(parsed) for parsed in parsed_recipes])
-            plans = release_order.review(control, plans, may_refuse=True, allow_older=allow_older)
+            plans = older_commits.review(control, plans, may_refuse=True, allow_older=allow_older)
             share = None if canary is None else str(canary)
             plans = rollouts.with_canaries(control, plans, share, timeout_seconds(decide_within))
             plans = withdrawn_code.review(control, plans, may_refuse=canary is None)

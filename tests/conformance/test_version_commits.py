@@ -14,7 +14,7 @@ from flowctl.errors import Conflict, Refused
 from flowctl.model.networks.commit import Checkout
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.networks import applying, canaries, recipes, release_order, undo, versions
+from flowctl.services.networks import applying, canaries, older_commits, recipes, undo, versions
 from flowctl.state.store import Store
 from tests.conformance.test_state_rollouts import connect, plan
 from tests.support.advice import run_command
@@ -38,7 +38,7 @@ def reviewed(
     )
     planned = plan(control, f"def f(x): return {code or commit}", concurrency=concurrency)
     planned = replace(planned, recipe=replace(planned.recipe, checkout=checkout))
-    return release_order.review(control, [planned], may_refuse=True, **options)[0]
+    return older_commits.review(control, [planned], may_refuse=True, **options)[0]
 
 
 def deploy(control: Control, commit: int, code: int = 0, **options: Any) -> None:

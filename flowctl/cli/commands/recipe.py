@@ -46,9 +46,9 @@ from flowctl.recipe.syntax.times import moment, seconds
 from flowctl.services.control import Control
 from flowctl.services.networks import (
     applying,
+    older_commits,
     recipe_reading,
     recipes,
-    release_order,
     rollouts,
     saved_plans,
     versions,
@@ -179,7 +179,7 @@ def plan(
     with session.control() as control:
         plans = rollouts.with_canaries(control, applying.plan(control, parsed_recipes), canary)
         plans = withdrawn_code.review(control, plans, may_refuse=False)
-        plans = release_order.review(control, plans, may_refuse=False, allow_older=allow_older)
+        plans = older_commits.review(control, plans, may_refuse=False, allow_older=allow_older)
         plans = [recipes.with_affected(control, planned) for planned in plans]
         given_network.check_recipes(session, control, (), _network_names(plans))
         compared = []
@@ -333,7 +333,7 @@ def apply(
         )
         changed = _network_names(_plans_with_changes(plans))
         given_network.check_recipes(session, control, changed, _network_names(plans))
-        plans = release_order.review(control, plans, may_refuse=True, allow_older=allow_older)
+        plans = older_commits.review(control, plans, may_refuse=True, allow_older=allow_older)
         plans = rollouts.with_canaries(control, plans, canary, seconds(decide_within))
         # With --canary, even of 0, the code of a withdrawn canary causes only a warning.
         plans = withdrawn_code.review(control, plans, may_refuse=canary is None)

@@ -80,7 +80,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     env_files: EnvFiles | None = None
     canary: PlannedRollout | None = None
     live_commit: str | None = None
-    """The commit that `release_order.review` has found live; empty for none."""
+    """The commit that `older_commits.review` has found live; empty for none."""
 
     @property
     def words(self) -> Words:

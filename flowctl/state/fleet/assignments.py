@@ -56,9 +56,8 @@ def _of_network(
     database: Database, network: str, deployments: list[Deployment]
 ) -> list[Assignment]:
     names = sorted({deployment.processor for deployment in deployments})
-    processors = flow_queries.processors(
-        database, ProcessorRow.network == network, ProcessorRow.name.in_(names)
-    )
+    is_deployed = ProcessorRow.network == network, ProcessorRow.name.in_(names)
+    processors = flow_queries.processors(database, *is_deployed)
     is_served = SocketRow.network == network, SocketRow.processor.in_(names)
     sockets = flow_queries.sockets(database, *is_served)
     served = [socket.name for socket in sockets]
@@ -86,6 +85,7 @@ def _of_network(
         outbound = tuple(plug for plug in (*plugs, *others) if plug.spec.source in hosted)
         inbound = tuple(plug for plug in plugs if plug.spec.target in hosted)
         ends = {resolve_target(network, plug.spec) for plug in outbound}
+        reached = tuple(socket for socket in targets if (socket.network, socket.name) in ends)
         consumed = {queues[name] for name in hosted} | {plug.queue for plug in inbound}
         assigned.append(
             Assignment(
@@ -96,9 +96,7 @@ def _of_network(
                 outbound=outbound,
                 collectors=collectors,
                 unpaced=unpaced,
-                targets=tuple(
-                    socket for socket in targets if (socket.network, socket.name) in ends
-                ),
+                targets=reached,
                 linked={name: linked[name] for name in hosted & by_field & linked.keys()},
                 environment=environment,
                 queues=queues,
