@@ -1,7 +1,7 @@
 """Keeps the older of two pipelines from replacing the release of the newer one unnoticed.
 
-`review` compares the commit of a plan with the live one, `recipes.check_live_commit` checks in the
-transaction that the live one is still the same, and `check_not_replaced` ends a wait.
+`older_commits` compares the commit of a plan with the live one, `recipes.check_live_commit` checks
+in the transaction that the live one is still the same, and `check_not_replaced` ends a wait.
 """
 
 from __future__ import annotations

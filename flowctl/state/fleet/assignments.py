@@ -56,8 +56,9 @@ def _of_network(
     database: Database, network: str, deployments: list[Deployment]
 ) -> list[Assignment]:
     names = sorted({deployment.processor for deployment in deployments})
-    is_deployed = ProcessorRow.network == network, ProcessorRow.name.in_(names)
-    processors = flow_queries.processors(database, *is_deployed)
+    processors = flow_queries.processors(
+        database, ProcessorRow.network == network, ProcessorRow.name.in_(names)
+    )
     is_served = SocketRow.network == network, SocketRow.processor.in_(names)
     sockets = flow_queries.sockets(database, *is_served)
     served = [socket.name for socket in sockets]
@@ -84,8 +85,6 @@ def _of_network(
         hosted = {socket.name for socket in sockets if socket.processor == deployment.processor}
         outbound = tuple(plug for plug in (*plugs, *others) if plug.spec.source in hosted)
         inbound = tuple(plug for plug in plugs if plug.spec.target in hosted)
-        ends = {resolve_target(network, plug.spec) for plug in outbound}
-        reached = tuple(socket for socket in targets if (socket.network, socket.name) in ends)
         consumed = {queues[name] for name in hosted} | {plug.queue for plug in inbound}
         assigned.append(
             Assignment(
@@ -96,7 +95,7 @@ def _of_network(
                 outbound=outbound,
                 collectors=collectors,
                 unpaced=unpaced,
-                targets=reached,
+                targets=_reached_by(outbound, network, targets),
                 linked={name: linked[name] for name in hosted & by_field & linked.keys()},
                 environment=environment,
                 queues=queues,
@@ -112,6 +111,13 @@ def _of_network(
             )
         )
     return assigned
+
+
+def _reached_by(
+    plugs: Sequence[Plug], network: str, targets: Sequence[Socket]
+) -> tuple[Socket, ...]:
+    ends = {resolve_target(network, plug.spec) for plug in plugs}
+    return tuple(socket for socket in targets if (socket.network, socket.name) in ends)
 
 
 def _tagging_queues(database: Database, network: str) -> frozenset[QueueName]:
