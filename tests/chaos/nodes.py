@@ -48,7 +48,7 @@ def cut_off(site: LedgerSite, node: RabbitServer, chance: random.Random) -> None
 
 
 FAULTS = (kill_with_workers, kill_with_workers, kill_alone, cut_off, cut_off)
-"""Shuffled again and again, so that a short run has each kind."""
+"""The first faults, in any order. Then only nodes die: the agent takes a worker's fifth exit for a crash loop."""
 
 
 def run(home: Path, *, seed: int, count: int, rate: float, python: Path | None) -> None:
@@ -63,12 +63,11 @@ def run(home: Path, *, seed: int, count: int, rate: float, python: Path | None) 
             sending = pool.submit(_send, site, random.Random(seed), count, rate)
             chance = random.Random(seed)
             faults: Counter[str] = Counter()
-            planned = []
+            planned = chance.sample(FAULTS, len(FAULTS))
             # Not until the last call has ended: a lost one never does.
             deadline = began + 3 * count / rate
             while not sending.done() or (_has_backlog(nodes[0]) and time.monotonic() < deadline):
-                planned = planned or chance.sample(FAULTS, len(FAULTS))
-                fault = planned.pop()
+                fault = planned.pop() if planned else kill_alone
                 time.sleep(chance.uniform(3, 8))
                 # A node that has just returned has no workers.
                 node = max(chance.sample(nodes, 3), key=lambda node: bool(site.workers_on(node)))
