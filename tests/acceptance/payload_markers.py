@@ -70,8 +70,10 @@ _STREAM_SILENCE = 0.5
 _QUERIES = ("?rows=1000&limit=10000", f"?tag={MARKS['deleted']}")
 _COLUMNS = """
 SELECT table_name, quote_ident(column_name) FROM information_schema.columns
-WHERE table_schema = 'public' AND has_column_privilege(quote_ident(table_name), column_name, 'SELECT')
+WHERE CASE WHEN table_schema = 'public'
+    THEN has_column_privilege(quote_ident(table_name), column_name, 'SELECT') END
 """
+"""With `AND`, Postgres may check the privilege first, which fails for the tables of other schemas."""
 
 
 def leaks(places: Places, marks: Mapping[str, str]) -> list[str]:
