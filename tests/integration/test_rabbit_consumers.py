@@ -418,6 +418,13 @@ def test_each_message_is_committed_once_whatever_the_receiver_does(
         subscription.window(Window(100))
         until(commits_the_rest)
 
+        # Whether the steps above lead to turns depends on their timing; these backlogs always do.
+        subscription.window(Window(0))
+        until(lambda: consumers(broker, used) == 0)
+        sent += sum(len(publish(broker, queue, 5)) for queue in used)
+        subscription.window(Window(1, is_busy=True, singly=True))
+        until(commits_the_rest)
+
     until(lambda: consumers(broker, used) == 0)
     assert (ready(broker, used), inbox.states) == (0, [])
     assert wire.requests["Basic.Cancel"]
