@@ -57,6 +57,8 @@ class Resources(Struct, frozen=True, kw_only=True):
     """The `AGENT_LEVEL` of the agent."""
     offer: Offer = Offer()
     """What the agent of the host offers for reservations."""
+    memory_used: int = 0
+    """The memory of the agent's executors and their child processes."""
     clock_offset: int = 0
     """Seconds by which its clock is ahead of the database's; 0 if it is about right."""
     extensions: tuple[HostExtension, ...] = ()
@@ -87,6 +89,11 @@ class Resources(Struct, frozen=True, kw_only=True):
     def is_disk_full(self) -> bool:
         """Whether less than a megabyte is free."""
         return bool(self.disk_total) and self.disk_free < 1024**2
+
+    @property
+    def is_memory_exceeded(self) -> bool:
+        """Whether the executors use more memory than the agent offers, if it offers any."""
+        return 0 < self.offer.memory < self.memory_used
 
 
 class Node(Record, frozen=True, kw_only=True):

@@ -38,8 +38,17 @@ def _digest_of(database: Database, table: str, columns: Sequence[str]) -> object
     return database.execute(f"SELECT {aggregate} FROM {table}").fetchone()[0]
 
 
-def _without_measurements(agent: Agent) -> Agent:
+def _without_measurements(agent: Agent) -> tuple[object, ...]:
+    """Return an agent without its measurements, and the shortages that these show."""
+    measured = agent.resources
     resources = replace(
-        agent.resources, cpu_percent=0.0, load=0.0, memory_available=0, disk_free=0, clock_offset=0
+        measured,
+        cpu_percent=0.0,
+        load=0.0,
+        memory_available=0,
+        memory_used=0,
+        disk_free=0,
+        clock_offset=0,
     )
-    return replace(agent, heartbeat_at=agent.created_at, resources=resources)
+    steady = replace(agent, heartbeat_at=agent.created_at, resources=resources)
+    return steady, measured.is_memory_exceeded, measured.is_disk_full
