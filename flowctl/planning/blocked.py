@@ -13,6 +13,7 @@ from flowctl.model.networks.flow import Processor
 from flowctl.model.states import AgentStatus, Desired, ProcessorStatus
 from flowctl.planning import findings, liveness
 from flowctl.planning.desired_concurrency import is_eligible, target_concurrency
+from flowctl.planning.shortage import MAKING_ROOM
 
 
 def needs_scheduler(processor: Processor) -> bool:
@@ -34,7 +35,10 @@ def must_move(
 
 
 def lacks_room(processor: Processor) -> bool:
-    """Return whether the scheduler found no place for some of the concurrency of a processor."""
+    """Return whether the scheduler can neither find nor make room for some of its concurrency."""
+    if processor.error.endswith(MAKING_ROOM):
+        return False
+
     has_shortage = bool(processor.error) and processor.status is not ProcessorStatus.ERROR
     return has_shortage and processor.deployed_concurrency < target_concurrency(processor)
 

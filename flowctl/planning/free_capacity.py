@@ -44,7 +44,8 @@ def is_draining(agent: Agent) -> bool:
 def takes_new(agent: Agent) -> bool:
     """Return whether the agent may get more slots to serve."""
     is_open = agent.status is AgentStatus.RUNNING and agent.requested_status is Desired.RUNNING
-    return is_open and not (agent.resources.extensions and agent.resources.health_problem)
+    is_unhealthy = agent.resources.extensions and agent.resources.health_problem
+    return is_open and not (is_unhealthy or agent.resources.is_memory_exceeded)
 
 
 def constraint_of(spec: ProcessorSpec) -> Constraint:
@@ -83,6 +84,12 @@ class FreeCapacity:
             if any(check.is_pending for check in agent.resources.extensions)
         ]
         """Agents that may accept work in a moment, when their health checks have run."""
+        self.out_of_memory = [
+            agent
+            for agent in self.agents.values()
+            if agent.resources.is_memory_exceeded and agent.status is AgentStatus.RUNNING
+        ]
+        """Agents that accept no work, because their executors use more than they offer."""
         self.left = {name: Amounts.from_agent(agent) for name, agent in self.agents.items()}
         """What deployments, also retired ones, leave of the offer of each agent."""
         needs = needs or {}

@@ -1,8 +1,8 @@
 """The planner: assigns processors to agents. A snapshot of the fleet in, steps out.
 
-Processors get their desired concurrency as far as there are free slots, memory and GPUs, the oldest
-first, with as few changes as possible. Nothing is assigned twice: what retired deployments use is
-free only in a later snapshot, when their workers have ended.
+Processors get their desired concurrency as far as there are free slots, memory and GPUs, with as
+few changes as possible: production first, and then the oldest. Nothing is assigned twice: what
+retired deployments use is free only in a later snapshot, when their workers have ended.
 
 A retired deployment is removed after its running calls. `_Draft` holds the planned concurrency of
 each other deployment; `leave`, `shrink`, `evict` and `grow` change it in this order, and `steps`
@@ -13,7 +13,8 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
-from itertools import count, product
+from functools import partial
+from itertools import chain, count, product
 
 from msgspec import Struct
 
@@ -28,6 +29,7 @@ from flowctl.model.states import SERVING, AgentStatus, Desired
 from flowctl.planning.amounts import Amounts
 from flowctl.planning.desired_concurrency import is_eligible, ready_concurrency, target_concurrency
 from flowctl.planning.free_capacity import FreeCapacity, is_draining, is_gone, takes_new
+from flowctl.planning.holders import Holders
 from flowctl.planning.shortage import why_exceeded, why_unplaced
 
 Key = tuple[str, str]
@@ -63,14 +65,22 @@ def without_extensions(_name: str, request: PlacementRequest) -> Mapping[str, in
 def plan(fleet: Fleet, extension: CallStrategy = without_extensions) -> PlacementPlan:
     """Return the fewest steps to the desired state, and the reasons for what is not possible."""
     draft = _Draft(fleet, extension)
-    processors = sorted(fleet.processors, key=_age)
+
+    # In a large fleet, nearly all processors are in place.
+    processors = [processor for processor in fleet.processors if not draft.is_in_place(processor)]
+    processors.sort(key=partial(precedence, fleet))
+
     deployed = [processor for processor in processors if draft.is_deployed(processor)]
     for processor in deployed:
         draft.leave(processor)
     for processor in deployed:
         draft.shrink(processor)
     draft.evict(deployed)
-    unplaced = [draft.grow(processor) for processor in processors]
+
+    unplaced = [draft.grow(one) for one in processors if one.network not in fleet.copies]
+    draft.close(fleet.closed_to_copies)
+    unplaced += [draft.grow(one) for one in processors if one.network in fleet.copies]
+
     return PlacementPlan(steps=draft.steps(), unplaced=tuple(filter(None, unplaced)))
 
 
@@ -92,6 +102,12 @@ class _Draft:
         self._capacity = FreeCapacity(
             fleet.agents, fleet.deployments, self._needs, self._calls_per_executor
         )
+        self._holders = Holders(fleet, self._capacity)
+        self._steady_agents = {
+            name: agent
+            for name, agent in self._capacity.agents.items()
+            if not (is_gone(agent) or is_draining(agent) or self._capacity.left[name].is_exceeded())
+        }
         self._busy = {(w.network, w.deployment): w.busy for w in fleet.workers if w.busy}
         self._ready = {(w.network, w.deployment): w.executors for w in fleet.workers}
         self._exceeded: dict[str, Amounts] = {}
@@ -111,6 +127,18 @@ class _Draft:
             elif not is_gone(self._capacity.agents.get(deployment.agent)):
                 running = self._busy.get(_key_of(deployment), 0)
                 self._retiring_calls[deployment.network, deployment.processor] += running
+
+    def is_in_place(self, processor: Processor) -> bool:
+        """Return whether a processor has its concurrency, on agents where nothing must change."""
+        concurrency = 0
+        for deployment in self._deployments.get((processor.network, processor.name), ()):
+            agent = self._steady_agents.get(deployment.agent)
+            if agent is None or not is_eligible(agent, processor.spec):
+                return False
+
+            concurrency += deployment.concurrency
+
+        return concurrency == target_concurrency(processor)
 
     def is_deployed(self, processor: Processor) -> bool:
         """Return whether a processor has deployments."""
@@ -167,16 +195,7 @@ class _Draft:
 
         Idle ones go first, then the newest.
         """
-        agents = self._capacity.agents
-        left = {name: Amounts.from_agent(agent) for name, agent in agents.items()}
-        for deployments in self._deployments.values():
-            for deployment in deployments:
-                if deployment.agent in left:
-                    left[deployment.agent].take(
-                        self._needs_of(deployment),
-                        self._slots(deployment, self._planned(deployment)),
-                    )
-        exceeded = {name: amounts for name, amounts in left.items() if amounts.is_exceeded()}
+        exceeded = self._exceeded_agents()
         if not exceeded:
             return
         for keeps_busy, processor in product((True, False), reversed(processors)):
@@ -193,6 +212,26 @@ class _Draft:
         self._exceeded = {
             name: amounts for name, amounts in exceeded.items() if amounts.is_exceeded()
         }
+
+    def _exceeded_agents(self) -> dict[str, Amounts]:
+        """Return what the planned deployments leave on the agents that offer too little."""
+        left = {
+            name: Amounts.from_agent(agent)
+            for name, agent in self._capacity.agents.items()
+            if name not in self._steady_agents
+        }
+
+        for deployment in chain.from_iterable(self._deployments.values() if left else ()):
+            if deployment.agent in left:
+                slots = self._slots(deployment, self._planned(deployment))
+                left[deployment.agent].take(self._needs_of(deployment), slots)
+
+        return {name: amounts for name, amounts in left.items() if amounts.is_exceeded()}
+
+    def close(self, agents: Iterable[str]) -> None:
+        """Give no further slots of these agents away."""
+        for name in self._capacity.left.keys() & agents:
+            self._capacity.left[name].slots = 0
 
     def grow(self, processor: Processor) -> Unplaced | None:
         """Place missing concurrency of a processor, or record why that is impossible."""
@@ -221,6 +260,7 @@ class _Draft:
                 lack=missing_executors,
                 free=placed_executors,
                 more=deployed > 0,
+                holders=self._holders.describe(processor),
             )
         return Unplaced(
             network=processor.network,
@@ -398,8 +438,10 @@ def _may_stay(agent: Agent | None, processor: Processor) -> bool:
     return is_eligible(agent, processor.spec)
 
 
-def _age(processor: Processor) -> tuple[object, ...]:
-    return processor.created_at, processor.network, processor.name
+def precedence(fleet: Fleet, processor: Processor) -> tuple[object, ...]:
+    """Return the sort key by which processors get room: production first, then the oldest."""
+    network = processor.network
+    return network in fleet.copies, processor.created_at, network, processor.name
 
 
 def _key_of(deployment: Deployment) -> Key:

@@ -17,26 +17,60 @@ from flowctl.planning.desired_concurrency import is_eligible, is_selected
 from flowctl.planning.free_capacity import FreeCapacity, is_draining
 from flowctl.planning.refused_users import why_refused
 
+MAKING_ROOM = "the scheduler is making room"
+"""Ends the reason for a shortage that needs no action of a user."""
+_RUNNING_BUT_CLOSED = frozenset({"not healthy", "out of memory"})
+
 
 def why_unplaced(
-    capacity: FreeCapacity, spec: ProcessorSpec, *, lack: int, free: int, more: bool
+    capacity: FreeCapacity,
+    spec: ProcessorSpec,
+    *,
+    lack: int,
+    free: int,
+    more: bool,
+    holders: str = "",
 ) -> str:
     """Return the reason; `lack` slots are needed (`more`: in addition) and `free` are free.
 
-    There is none while a suitable agent waits for its first health check.
+    `holders` tells who uses the suitable agents. There is no reason while a suitable agent waits
+    for its first health check.
     """
     if any(is_eligible(agent, spec) for agent in capacity.unchecked):
         return ""
+
     candidates = capacity.candidates(spec)
     if not candidates:
         return _why_no_agent(capacity, spec)
+
     count = capacity.open_agents(spec)
     if not count:
         return _why_closed(candidates, spec)
-    if reason := _why_reserved(capacity, spec):
-        return reason
+
     need = f"needs {lack} more" if more else f"needs {lack}"
-    return f"{need} {_slots(lack)}, {free} free on {plural(count, 'agent')}"
+    where = f"host {spec.host}" if spec.host else plural(count, "agent")
+    reason = _why_reserved(capacity, spec) or f"{need} {_slots(lack)}, {free} free on {where}"
+    if constraint := _constraint_text(spec):
+        reason += f" (only agents {constraint})"
+
+    exceeded = [agent.name for agent in capacity.out_of_memory if is_eligible(agent, spec)]
+    closed = exceeded and f"no memory is left on {first_of(exceeded)}"
+    return "; ".join(text for text in (reason, holders, closed) if text)
+
+
+def _constraint_text(spec: ProcessorSpec) -> str:
+    """Return what an agent must have, other than a name."""
+    required = [f"with label {_labels(spec)}"] if spec.labels else []
+    if spec.container.image:
+        required.append("with a container engine")
+    if spec.run_as:
+        required.append(f"that allow user {spec.run_as}")
+
+    return " and ".join(required)
+
+
+def _labels(spec: ProcessorSpec) -> str:
+    return ", ".join(f"{key}={value}" for key, value in sorted(spec.labels.items()))
 
 
 def why_exceeded(agent: Agent, left: Amounts, needs: Reservation) -> str:
@@ -101,7 +135,7 @@ def _why_no_agent(capacity: FreeCapacity, spec: ProcessorSpec) -> str:
             return f"{reason}; {remedy}"
         where = f"host {spec.host} has no" if spec.host else "no agent has a"
         return f"{where} container engine; install podman or docker"
-    labels = ", ".join(f"{key}={value}" for key, value in sorted(spec.labels.items()))
+    labels = _labels(spec)
     if spec.host:
         lack = f"host {spec.host} does not have label {labels}"
         return lack if spec.host in capacity.agents else f"unknown host {spec.host}"
@@ -117,7 +151,7 @@ def _why_closed(candidates: Sequence[Agent], spec: ProcessorSpec) -> str:
         problem = agent.status is AgentStatus.RUNNING and agent.resources.health_problem
         return f"{noun} {agent.name} is {_state(agent)}" + (f": {problem}" if problem else "")
     states = sorted({_state(agent) for agent in candidates})
-    verb = "accepts work" if "not healthy" in states else "is running"
+    verb = "is running" if _RUNNING_BUT_CLOSED.isdisjoint(states) else "accepts work"
     return f"of {plural(len(candidates), 'agent')} none {verb} ({', '.join(states)})"
 
 
@@ -126,6 +160,8 @@ def _state(agent: Agent) -> str:
         return "draining"
     if agent.status is AgentStatus.RUNNING and agent.resources.health_problem:
         return "not healthy"
+    if agent.status is AgentStatus.RUNNING and agent.resources.is_memory_exceeded:
+        return "out of memory"
     if agent.status is AgentStatus.RUNNING:
         return str(agent.requested_status)
     return str(agent.status)

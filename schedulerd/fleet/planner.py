@@ -101,7 +101,7 @@ class Planner:
             sentence=describe(fleet, placement, observed, placed, observe=self._observe),
         )
         # The strategy of an extension may decide otherwise about the same fleet.
-        if not (placement.steps or self._mover.moves or strategies):
+        if not (placement.steps or self._mover.is_busy or strategies):
             self._final_run = {reading: structs.replace(run, restless=False)}
         return run
 

@@ -114,6 +114,7 @@ def fleet(
         deployments=tuple(deployments),
         workers=tuple(workers),
         strategies={processor.network: strategy for processor in processors},
+        copies=frozenset(one.network for one in processors if "--" in one.network),
     )
 
 

@@ -40,6 +40,9 @@ class MovingFleet:
         """Agents on which nothing can be built."""
         self.unreachable: set[str] = set()
         """Agents whose workers cannot reach the broker."""
+        self.busy: dict[str, float] = {}
+        """Deployments whose executors all run a call, until this time."""
+        self.unplaced: dict[str, str] = {}
         self.steps: list[PlacementStep] = []
         self.moves: list[Move] = []
         self.staying: list[tuple[str, str]] = []
@@ -59,6 +62,7 @@ class MovingFleet:
             moving = self.mover.plan(self.fleet, self.now)
             self.moves += moving.begun
             self.staying += [(item.name, reason) for item, reason in moving.staying]
+            self.unplaced = {lack.processor: lack.reason for lack in moving.placement.unplaced}
             self._apply(moving.placement.steps)
             self.now += 1
             self._run_agents()
@@ -71,6 +75,13 @@ class MovingFleet:
     def change_processor(self, name: str, **fields) -> None:
         found = [replace(p, **fields) if p.name == name else p for p in self.fleet.processors]
         self.fleet = replace(self.fleet, processors=tuple(found))
+
+    def add(self, processor: Processor) -> None:
+        larger = fleets.fleet([*self.fleet.processors, processor])
+        strategies = larger.strategies | self.fleet.strategies
+        self.fleet = replace(
+            self.fleet, processors=larger.processors, copies=larger.copies, strategies=strategies
+        )
 
     def scale(self, name: str, concurrency: int) -> None:
         self.change_processor(
@@ -124,7 +135,9 @@ class MovingFleet:
                 is_standby = self._find(step.deployment).requested_status is Desired.PAUSED
                 if is_standby:  # it never had a call
                     self._ready[step.deployment] = 0
-                self._due[step.deployment] = self.now + self.end_time
+                self._due[step.deployment] = max(
+                    self.now + self.end_time, self.busy.get(step.deployment, 0.0)
+                )
             self.fleet = fleets.apply_steps(self.fleet, [step])
 
     def _find(self, name: str) -> Deployment:
@@ -162,4 +175,8 @@ class MovingFleet:
         status = statuses.get(item.requested_status, WorkerStatus.RUNNING)
         if item.agent in self.unreachable:
             status = WorkerStatus.UNREACHABLE
-        return fleets.worker(item.name, self._ready[item.name], agent=item.agent, status=status)
+        ready = self._ready[item.name]
+        busy = ready if self.now < self.busy.get(item.name, 0.0) else 0
+        return fleets.worker(
+            item.name, ready, agent=item.agent, network=item.network, status=status, busy=busy
+        )

@@ -93,6 +93,10 @@ class Fleet(Struct, frozen=True, kw_only=True):
     workers: tuple[Worker, ...]
     strategies: dict[str, str]
     """Name of each network to that of its placement strategy, in upper case."""
+    copies: frozenset[str] = frozenset()
+    """The networks that are copies in an environment."""
+    closed_to_copies: frozenset[str] = frozenset()
+    """The agents on which the leader is making room for production; not stored."""
 
 
 class PlacementStep(Struct, frozen=True, kw_only=True, tag_field="step"):

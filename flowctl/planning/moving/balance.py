@@ -14,7 +14,7 @@ the movable ones, so moves come to an end.
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Set
 from typing import NamedTuple
 
 from flowctl.model.cluster.fleet import Deployment
@@ -36,10 +36,18 @@ class _Choice(NamedTuple):
 
 
 class Balance:
-    """The load of the open agents, as it will be when all moves have ended."""
+    """The load of the open agents, as it will be when all moves have ended.
+
+    The agents in `held` receive nothing.
+    """
 
     def __init__(
-        self, layout: Layout, targets: Targets, moves: RunningMoves, may_move: Callable[[Key], bool]
+        self,
+        layout: Layout,
+        targets: Targets,
+        moves: RunningMoves,
+        may_move: Callable[[Key], bool],
+        held: Set[str],
     ) -> None:
         self._layout = layout
         self._targets = targets
@@ -47,14 +55,12 @@ class Balance:
         self._may_move = may_move
         agents = [layout.agents[name] for name in targets.open if layout.agents[name].slots]
         self._slots = {agent.name: agent.slots for agent in agents}
-        self._trusted = targets.trusted() & self._slots.keys()
-        self._candidates = {agent.name: movable_on(layout, agent) for agent in agents}
+        self._trusted = (targets.trusted() & self._slots.keys()) - held
         self._executors = {
             name: self._count_executors(layout.on_agent[name]) for name in self._slots
         }
-        self._movable_executors = {
-            name: self._count_executors(self._candidates[name]) for name in self._slots
-        }
+        self._candidates: dict[str, list[Deployment]] = {}
+        self._movable_executors = dict.fromkeys(self._slots, 0)
         self._emptiest: dict[object, str] = {}
         for move in moves.values():
             spec = layout.processor(move.source).spec
@@ -64,8 +70,13 @@ class Balance:
 
     def begin_moves(self, now: float) -> Iterator[Move]:
         """Yield further moves, from the fullest agents first, and add them to the running ones."""
-        if not self._trusted:
+        if not self._may_be_uneven():
             return
+
+        for name in self._slots:
+            self._candidates[name] = movable_on(self._layout, self._layout.agents[name])
+            self._movable_executors[name] += self._count_executors(self._candidates[name])
+
         least = min(self._share(name) for name in self._trusted)
         sources = [self._heap_entry(name) for name in self._slots if self._share(name, -1) > least]
         heapq.heapify(sources)
@@ -74,6 +85,11 @@ class Balance:
             if choice := self._best_move(name):
                 yield self._begin_move(choice, now)
                 heapq.heappush(sources, self._heap_entry(name))
+
+    def _may_be_uneven(self) -> bool:
+        """Return whether a move is possible by the numbers of executors alone."""
+        least = min((self._share(name)[0] for name in self._trusted), default=1.0)
+        return least < 1.0 and any(self._share(name, -1)[0] >= least for name in self._slots)
 
     def _begin_move(self, choice: _Choice, now: float) -> Move:
         executors = self._executors_to_move(choice)

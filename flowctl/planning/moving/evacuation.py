@@ -8,7 +8,6 @@ from flowctl.extensions.kinds import STRATEGY
 from flowctl.extensions.placement import Host, PlacementRequest
 from flowctl.model.cluster.fleet import Agent, Deployment
 from flowctl.model.states import Desired
-from flowctl.planning.desired_concurrency import is_serial
 from flowctl.planning.moving.layout import Layout, owner_of
 from flowctl.planning.moving.move import Move, begin
 from flowctl.planning.moving.running_moves import RunningMoves
@@ -44,7 +43,7 @@ class Evacuation:
 
     def _leave(self, agent: Agent, now: float) -> Iterator[Move]:
         for source in self._layout.on_agent[agent.name]:
-            placed = {} if self._must_wait(source) else self._place(source)
+            placed = {} if self._moves.delays(self._layout, source) else self._place(source)
             if not placed:
                 continue
             name, executors = next(iter(placed.items()))
@@ -53,18 +52,13 @@ class Evacuation:
             move = self._moves[owner_of(source)] = begin(self._layout, source, name, executors, now)
             yield move
 
-    def _must_wait(self, source: Deployment) -> bool:
-        key = owner_of(source)
-        spec = self._layout.processor(source).spec
-        return key in self._moves or (key in self._layout.ending and is_serial(spec))
-
     def _place(self, source: Deployment) -> Mapping[str, int]:
         """Return a deployment's executors by their new agent; if there is none, record why."""
         hosts = () if source.pinned else self._hosts(source)
         if not any(host.room for host in hosts):
             self.staying.append((source, self._why_no_room(source)))
             return {}
-        name = self._layout.fleet.strategies.get(source.network, "balanced").lower()
+        name = self._layout.strategies.get(source.network, "balanced")
         request = PlacementRequest(
             network=source.network,
             processor=source.processor,

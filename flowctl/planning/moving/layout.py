@@ -29,6 +29,7 @@ class Layout:
             (processor.network, processor.name): processor for processor in fleet.processors
         }
         self.agents = {agent.name: agent for agent in fleet.agents}
+        self.strategies = {network: name.lower() for network, name in fleet.strategies.items()}
         self.active: dict[Key, list[Deployment]] = defaultdict(list)
         """The deployments of each processor that are not retired."""
         self.on_agent: dict[str, list[Deployment]] = defaultdict(list)

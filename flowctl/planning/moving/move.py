@@ -55,19 +55,25 @@ def goal_of(processor: Processor) -> Goal:
 def begin(layout: Layout, source: Deployment, agent: str, executors: int, now: float) -> Move:
     """Return the move of so many executors to an agent, and take their room there."""
     processor = layout.processor(source)
-    staying = (layout.executors(source) - executors) * processor.spec.calls_per_executor
-    concurrency = source.concurrency - staying
+    concurrency = leaving_concurrency(layout, source, executors)
     layout.capacity.take(processor.spec, {agent: executors})
     return Move(
         source=source,
         concurrency=concurrency,
-        arrival=_arrival(layout, processor, agent, concurrency),
+        arrival=arrival(layout, processor, agent, concurrency),
         goal=goal_of(processor),
         began=now,
     )
 
 
-def _arrival(layout: Layout, processor: Processor, agent: str, concurrency: int) -> Create | Resize:
+def leaving_concurrency(layout: Layout, source: Deployment, executors: int) -> int:
+    """Return the concurrency that a deployment loses with so many executors."""
+    staying = layout.executors(source) - executors
+    return source.concurrency - staying * layout.processor(source).spec.calls_per_executor
+
+
+def arrival(layout: Layout, processor: Processor, agent: str, concurrency: int) -> Create | Resize:
+    """Return the step that adds concurrency of a processor on an agent."""
     for present in layout.active[processor.network, processor.name]:
         if present.agent == agent and not present.pinned:
             return Resize(**step_fields(present), concurrency=present.concurrency + concurrency)
@@ -111,6 +117,8 @@ def why_failed(layout: Layout, move: Move, target: Deployment, now: float) -> st
         reason = target.reason
     elif worker and worker.status is WorkerStatus.UNREACHABLE:
         reason = worker.reason
+    elif layout.agents[target.agent].resources.is_memory_exceeded:
+        reason = "its executors use more memory than it offers"
     elif now - move.began >= START_LIMIT:
         reason = f"not ready after {duration(START_LIMIT)}"
     else:

@@ -1,13 +1,15 @@
 """Adds the steps of moves to the plan of `placement.py`; remembers them for one term. No clock.
 
 A move first adds executors on its target (`move.py`). `placement.py` would remove these executors,
-so it gets a snapshot in which the desired concurrency is raised by as much. Drained agents are
-emptied first (`evacuation.py`), and then the load is evened out (`balance.py`).
+so it gets a snapshot in which the desired concurrency is raised by as much. Moves have three
+reasons, in this order: to empty drained agents (`evacuation.py`), to make room for pending
+executors (`room_making.py`), and to even out the load (`balance.py`).
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Set
+from functools import partial
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -23,6 +25,7 @@ from flowctl.planning.moving.balance import Balance
 from flowctl.planning.moving.evacuation import Evacuation
 from flowctl.planning.moving.layout import Layout, owner_of
 from flowctl.planning.moving.move import Goal, Move
+from flowctl.planning.moving.room_making import RoomMaker
 from flowctl.planning.moving.running_moves import RunningMoves
 from flowctl.planning.moving.targets import Targets
 from flowctl.planning.placement import (
@@ -59,6 +62,7 @@ class Mover:
         self._usual = usual
         self._extension = extension
         self._targets = Targets(delay)
+        self._room = RoomMaker(self._targets, self.moves)
         self._goals: dict[Key, tuple[Goal, float]] = {}
         """The goal of each processor, and since when it has that."""
         self._reported: set[tuple[str, ...]] = set()
@@ -72,14 +76,27 @@ class Mover:
         self._targets.update(layout, now, stalled=stalled_agents(fleet), cut_off=cut_off)
         self._follow_goals(layout, now)
         usual = self._plan_usual(layout)
+
         changing = {owner_of(step) for step in usual.steps} | self.moves.keys()
         staying: list[tuple[Deployment, str]] = []
         steps = [*one.resume_standbys(layout, changing), *self._continue(layout, now, staying)]
+
         # Other steps change the load and the free room; the next run follows at once.
+        if not (usual.steps or steps):
+            self._room.update(layout, usual.unplaced, cut_off, now)
+            steps = self._room.end_copies(layout)
+
         begun = () if usual.steps or steps else tuple(self._begin(layout, now, staying))
         steps += [move.arrival for move in begun]
-        placement = replace(usual, steps=(*usual.steps, *steps))
+
+        unplaced = tuple(map(self._room.with_progress, usual.unplaced))
+        placement = PlacementPlan(steps=(*usual.steps, *steps), unplaced=unplaced)
         return MovingPlan(placement=placement, begun=begun, staying=tuple(staying))
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a later run may have steps although the fleet stays the same."""
+        return bool(self.moves or self._room.plan.served)
 
     def _follow_goals(self, layout: Layout, now: float) -> None:
         before = self._goals
@@ -94,8 +111,10 @@ class Mover:
         for key, move in list(self.moves.items()):
             if one.find_target(layout, move) is None:
                 del self.moves[key]
+
+        fleet = replace(layout.fleet, closed_to_copies=frozenset(self._room.plan.for_production))
         while True:
-            usual = self._usual(self._with_surplus(layout.fleet), self._extension)
+            usual = self._usual(self._with_surplus(fleet), self._extension)
             disturbed = self.moves.keys() & {owner_of(step) for step in usual.steps}
             if not disturbed:
                 break
@@ -127,7 +146,8 @@ class Mover:
             target = one.find_target(layout, move)
             assert target is not None
             is_open = target.agent in self._targets.open
-            if is_open and one.can_finish(layout, move, target):
+            is_overdue = self._room.is_overdue(layout, move, now)
+            if is_open and (is_overdue or one.can_finish(layout, move, target)):
                 # The move is forgotten when a snapshot shows this step, so a lost one is repeated.
                 yield one.reduce(move.source, move.concurrency)
                 continue
@@ -143,13 +163,17 @@ class Mover:
     ) -> Iterator[Move]:
         """Yield new moves, and add the deployments that stay on drained agents to `staying`."""
         evacuation = Evacuation(layout, self._targets, self.moves, self._extension)
-        leaving = list(evacuation.begin_moves(now))
-        staying += self._news(layout, evacuation.staying)
-        yield from leaving
-        if not leaving and len(self._targets.open) > 1:
-            balance = Balance(
-                layout, self._targets, self.moves, lambda key: self._is_steady(layout, key, now)
-            )
+        urgent = list(evacuation.begin_moves(now))
+        room = self._room.plan
+        stuck = [entry for entry in evacuation.staying if owner_of(entry[0]) not in room.served]
+        staying += self._news(layout, stuck)
+
+        urgent = urgent or list(self._room.begin_moves(layout, now))
+        yield from urgent
+
+        if not urgent and len(self._targets.open) > 1:
+            is_steady = partial(self._is_steady, layout, now=now)
+            balance = Balance(layout, self._targets, self.moves, is_steady, room.agents)
             yield from balance.begin_moves(now)
 
     def _news(

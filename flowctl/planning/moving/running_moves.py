@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from flowctl.model.cluster.fleet import Agent
+from flowctl.model.cluster.fleet import Agent, Deployment
+from flowctl.planning.desired_concurrency import is_serial
+from flowctl.planning.moving.layout import Layout, owner_of
 from flowctl.planning.moving.move import Move
 from flowctl.planning.placement import Key
 
@@ -19,6 +21,11 @@ class RunningMoves(dict[Key, Move]):
     def is_full(self) -> bool:
         """Whether no further move may begin."""
         return len(self) >= MOST_MOVES
+
+    def delays(self, layout: Layout, source: Deployment) -> bool:
+        """Return whether a move of a deployment must wait for an earlier one of its processor."""
+        key = owner_of(source)
+        return key in self or (key in layout.ending and is_serial(layout.processor(source).spec))
 
     def admits(self, agent: Agent) -> bool:
         """Return whether another move to an agent may begin."""

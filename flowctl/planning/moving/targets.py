@@ -70,8 +70,7 @@ class Targets:
         self.open = {
             name
             for name, agent in layout.agents.items()
-            if takes_new(agent) and not agent.resources.is_disk_full
-            if name not in stalled and name not in cut_off
+            if can_receive(agent) and name not in stalled and name not in cut_off
         }
         for name, agent in layout.agents.items():
             self._follow(agent, is_cut_off=name in cut_off)
@@ -140,6 +139,11 @@ class Targets:
         if age < 0:
             return False
         return age < NEW_FOR or self._now - history.scaled_at >= SCALING_PAUSE
+
+
+def can_receive(agent: Agent) -> bool:
+    """Return whether an agent accepts work, and has the disk space to build it."""
+    return takes_new(agent) and not agent.resources.is_disk_full
 
 
 def _still_runs(agent: Agent | None, pid: int) -> bool:

@@ -40,11 +40,16 @@ def check(control: Control, read_recipes: Sequence[Recipe]) -> None:
     Raises:
         RecipeError: a network does not exist, or has no such open socket.
     """
-    together = {recipe.spec.name: recipe.spec for recipe in read_recipes}
-    networks = with_copies(lambda name: together.get(name) or _applied_spec(control, name))
     for recipe in read_recipes:
         if any(processor.network for processor in recipe.spec.processors):
-            _expand(recipe, networks)
+            with_used(control, recipe, read_recipes)
+
+
+def with_used(control: Control, recipe: Recipe, together: Sequence[Recipe]) -> NetworkSpec:
+    """Return the network of a recipe with the copies of those that it uses; raises as `check`."""
+    specs = {other.spec.name: other.spec for other in together}
+    networks = with_copies(lambda name: specs.get(name) or _applied_spec(control, name))
+    return _expand(recipe, networks)
 
 
 def used_networks(control: Control, spec: NetworkSpec) -> dict[str, NetworkSpec]:

@@ -20,6 +20,7 @@ from flowctl.services.networks import (
     applying,
     canaries,
     canary_choice,
+    capacity_notices,
     older_commits,
     recipes,
     withdrawn_code,
@@ -52,6 +53,7 @@ def review(control: Control, plans: Sequence[Plan], request: Request) -> list[Pl
     is_requested = request.canary is not None
     plans = [withdrawn_code.review(control, one, is_requested=is_requested) for one in plans]
     plans = [_without_users(planned, plans) for planned in plans]
+    plans = capacity_notices.review(control, plans)
 
     changing = {planned.changes.network for planned in plans if _changes_links_now(planned)}
     return [recipes.with_checks(control, planned, changing) for planned in plans]

@@ -10,7 +10,7 @@ so no pattern of an account or token may cover a marked name.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import TypeVar
 
 from flowctl.base.text.environments import environment_in_name
@@ -50,15 +50,18 @@ class Environments(Repository):
         environment = environment_in_name(network)
         return environment if environment and network not in self.marked() else ""
 
+    def copies_among(self, networks: Iterable[str]) -> frozenset[str]:
+        """Return those of these networks that are copies."""
+        names = frozenset(filter(environment_in_name, networks))
+        return names - self.marked() if names else names
+
     def originals_first(self, objects: Sequence[T], network_of: Callable[[T], str]) -> list[T]:
         """Return the objects of production among those with one short name, or else all.
 
         A name that is unique in production must not become ambiguous when a copy is applied.
         """
         networks = set(map(network_of, objects))
-        copies = set(filter(environment_in_name, networks))
-        if copies and len(networks) > 1:
-            copies -= self.marked()
+        copies = self.copies_among(networks) if len(networks) > 1 else ()
         return [one for one in objects if network_of(one) not in copies] or list(objects)
 
     @reading

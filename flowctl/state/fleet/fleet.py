@@ -34,6 +34,7 @@ from flowctl.state.db.database import (
     telemetry_writing,
     writing,
 )
+from flowctl.state.db.environments import Environments
 from flowctl.state.db.rows import (
     bump_revision,
     cached_sql,
@@ -409,14 +410,15 @@ class Fleets(Repository):
     def snapshot(self) -> Fleet:
         """Return a consistent snapshot of the fleet with its desired state."""
         revision = select(self.database, [CounterRow.value], CounterRow.name == "revision")
-        strategies = select(self.database, [NetworkRow.name, NetworkRow.strategy])
+        strategies = dict(select(self.database, [NetworkRow.name, NetworkRow.strategy]))
         return Fleet(
             revision=revision[0][0],
             processors=self._processors.read(self.database),
             agents=tuple(self.agents()),
             deployments=tuple(self._deployments.read(self.database)),
             workers=tuple(self.workers()),
-            strategies=dict(strategies),
+            strategies=strategies,
+            copies=Environments(self.database).copies_among(strategies),
         )
 
     @reading

@@ -1,0 +1,206 @@
+"""Chooses the executors that move, and those of copies that end, so that pending ones fit.
+
+Production comes first, and then the oldest processor. A copy loses executors only for production,
+and only if no move helps. Each plan starts from the fleet as it will be after the running moves and
+calls, so it needs no earlier one. `room_search.py` finds the room for one executor, and
+`placement.py` places the pending executors when their room is free.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
+from functools import cached_property
+
+from flowctl.model.cluster.fleet import Deployment
+from flowctl.model.networks.flow import ProcessorSpec
+from flowctl.planning.amounts import Amounts
+from flowctl.planning.free_capacity import Constraint, constraint_of
+from flowctl.planning.moving import movable
+from flowctl.planning.moving.layout import Layout, owner_of
+from flowctl.planning.moving.move import Move
+from flowctl.planning.moving.room_search import Departure, Kind, Resident, RoomSearch
+from flowctl.planning.placement import Key, Unplaced, precedence
+
+Demand = tuple[Kind, bool]
+"""A kind of pending executors, and whether they belong to production."""
+
+_MOST_WORK = 6000
+"""The work of the search after which the remaining processors are left to a later plan."""
+
+
+class RoomPlan:
+    """The departures that make room, and the agents and processors that they concern."""
+
+    def __init__(self, hopeless: Iterable[Demand] = ()) -> None:
+        self.departures: list[Departure] = []
+        """In an order in which each executor finds room on its target."""
+        self.served: set[Key] = set()
+        """The processors that get room, or that are left to a later plan."""
+        self.agents: set[str] = set()
+        """The agents whose room the plan needs."""
+        self.for_production: set[str] = set()
+        """Those of `agents` whose room production needs."""
+        self.hopeless = set(hopeless)
+        """The demands for which no room can be made."""
+
+
+class Room:
+    """The open agents as they will be when all moves and retired deployments have ended.
+
+    `barred` returns the agents to which a processor must not move. The demands in `hopeless` are
+    not tried.
+    """
+
+    def __init__(
+        self,
+        layout: Layout,
+        open_agents: Set[str],
+        moves: Mapping[Key, Move] = {},
+        barred: Callable[[Key], Iterable[str]] = lambda _key: (),
+        hopeless: Iterable[Demand] = (),
+    ) -> None:
+        self._layout = layout
+        self._open = open_agents
+        self._moves = moves
+        self._barred = barred
+        self._plan = RoomPlan(hopeless)
+        self._pending = Counter[Key]()
+        self._allowed: dict[Constraint, frozenset[str]] = {}
+        self._with_room: dict[Kind, list[str]] = {}
+        self._beyond_moves: set[Kind] = set()
+        self._served: set[Demand] = set()
+        self._exhausted = set(self._plan.hopeless)
+
+    def plan(self, unplaced: Iterable[Unplaced], stranded: Iterable[Deployment] = ()) -> RoomPlan:
+        """Return the plan for executors without a place, and for those that must leave theirs."""
+        layout = self._layout
+        for lack in unplaced:
+            if lack.reason and lack.concurrency:
+                key = lack.network, lack.processor
+                self._pending[key] += layout.processors[key].spec.executors_for(lack.concurrency)
+
+        for deployment in stranded:
+            self._pending[owner_of(deployment)] += self._staying(deployment)
+
+        # The strategy of an extension may decline the room, which would then be made in vain.
+        keys = [key for key in self._pending if movable.has_built_in_strategy(layout, key[0])]
+        for key in sorted(keys, key=lambda key: precedence(layout.fleet, layout.processors[key])):
+            self._serve(key, self._pending[key])
+
+        self._plan.hopeless = self._exhausted - self._served
+        return self._plan
+
+    def _serve(self, key: Key, executors: int) -> None:
+        spec = self._layout.processors[key].spec
+        kind = Kind(self._allowed_agents(spec), spec.resources)
+        is_production = key[0] not in self._layout.fleet.copies
+        demand = kind, is_production
+        if demand not in self._exhausted and not self._may_have_room(demand):
+            self._exhausted.add(demand)
+
+        while executors and demand not in self._exhausted:
+            agents = self._take_free_room(kind)
+            if not agents and self._search.work > _MOST_WORK:
+                self._plan.served.add(key)
+                return
+
+            agents = agents or self._make_room(kind, is_production=is_production)
+            if not agents:
+                self._exhausted.add(demand)
+                return
+
+            executors -= 1
+            self._served.add(demand)
+            self._plan.served.add(key)
+            self._plan.agents.update(agents)
+            if is_production:
+                self._plan.for_production.update(agents)
+
+    def _may_have_room(self, demand: Demand) -> bool:
+        """Return False in the usual cases without any hope, at little cost."""
+        kind, is_production = demand
+        agents = self._layout.agents
+        if not any(Amounts.from_agent(agents[name]).fits(kind.needs) for name in kind.agents):
+            return False
+
+        has_copies = is_production and bool(self._layout.fleet.copies)
+        return has_copies or any(left.slots > 0 for left in self._left.values())
+
+    def _take_free_room(self, kind: Kind) -> list[str]:
+        """Take room that needs no further departure; return its agent, if there is one."""
+        if kind not in self._with_room:
+            self._with_room[kind] = sorted(kind.agents, reverse=True)
+
+        agents = self._with_room[kind]
+        while agents and not self._left[agents[-1]].fits(kind.needs):
+            agents.pop()
+
+        if agents:
+            self._search.take(agents[-1], kind.needs, 1)
+        return agents[-1:]
+
+    def _make_room(self, kind: Kind, *, is_production: bool) -> list[str]:
+        """Add the departures for one executor to the plan; return its agent and their targets."""
+        room = None if kind in self._beyond_moves else self._search.place(kind, ends_copies=False)
+        if room is None and is_production and self._layout.fleet.copies:
+            self._beyond_moves.add(kind)
+            room = self._search.place(kind, ends_copies=True)
+
+        if room is None:
+            return []
+
+        agent, departures = room
+        self._plan.departures += departures
+        return [agent, *(departure.target for departure in departures if departure.target)]
+
+    def _allowed_agents(self, spec: ProcessorSpec) -> frozenset[str]:
+        constraint = constraint_of(spec)
+        if constraint not in self._allowed:
+            names = (agent.name for agent in self._layout.capacity.candidates(spec))
+            self._allowed[constraint] = frozenset(name for name in names if name in self._open)
+
+        return self._allowed[constraint]
+
+    def _staying(self, deployment: Deployment) -> int:
+        """Return the executors that a deployment has after the move of its processor."""
+        key = owner_of(deployment)
+        move = self._moves.get(key)
+        leaving = move.concurrency if move and move.source.name == deployment.name else 0
+        return self._layout.processors[key].spec.executors_for(deployment.concurrency - leaving)
+
+    @cached_property
+    def _left(self) -> dict[str, Amounts]:
+        left = {name: Amounts.from_agent(self._layout.agents[name]) for name in self._open}
+        for name, amounts in left.items():
+            for deployment in self._layout.on_agent[name]:
+                needs = self._layout.processor(deployment).spec.resources
+                amounts.take(needs, self._staying(deployment))
+
+        return left
+
+    @cached_property
+    def _search(self) -> RoomSearch:
+        return RoomSearch(self._left, {name: list(self._residents(name)) for name in self._open})
+
+    def _residents(self, name: str) -> Iterator[Resident]:
+        layout = self._layout
+        may_move = set(map(id, movable.movable_for_room(layout, layout.agents[name])))
+
+        for deployment in layout.on_agent[name]:
+            key = owner_of(deployment)
+            spec = layout.processors[key].spec
+            is_copy = deployment.network in layout.fleet.copies
+
+            # A processor that lacks room would fill the target of its move with new executors.
+            targets = frozenset[str]()
+            if id(deployment) in may_move and not self._pending[key]:
+                targets = self._allowed_agents(spec)
+                if barred := self._barred(key):
+                    targets = targets.difference(barred)
+
+            if targets or (is_copy and not deployment.pinned):
+                worker = layout.worker(deployment)
+                busy = spec.executors_for(worker.busy) if worker else 0
+                kind = Kind(targets, spec.resources)
+                yield Resident(deployment, kind, self._staying(deployment), busy, is_copy)
