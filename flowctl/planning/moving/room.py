@@ -9,7 +9,8 @@ calls, so it needs no earlier one. `room_search.py` finds the room for one execu
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Set
+from collections.abc import Iterable, Iterator, Mapping, Set
+from copy import copy
 from functools import cached_property
 
 from flowctl.model.cluster.fleet import Deployment
@@ -25,6 +26,7 @@ from flowctl.planning.placement import Key, Unplaced, precedence
 Demand = tuple[Kind, bool]
 """A kind of pending executors, and whether they belong to production."""
 
+_NOWHERE = frozenset[str]()
 _MOST_WORK = 6000
 """The work of the search after which the remaining processors are left to a later plan."""
 
@@ -48,7 +50,7 @@ class RoomPlan:
 class Room:
     """The open agents as they will be when all moves and retired deployments have ended.
 
-    `barred` returns the agents to which a processor must not move. The demands in `hopeless` are
+    `barred` has the agents to which a processor must not move. The demands in `hopeless` are
     not tried.
     """
 
@@ -57,7 +59,7 @@ class Room:
         layout: Layout,
         open_agents: Set[str],
         moves: Mapping[Key, Move] = {},
-        barred: Callable[[Key], Iterable[str]] = lambda _key: (),
+        barred: Mapping[Key, Set[str]] = {},
         hopeless: Iterable[Demand] = (),
     ) -> None:
         self._layout = layout
@@ -171,11 +173,16 @@ class Room:
 
     @cached_property
     def _left(self) -> dict[str, Amounts]:
-        left = {name: Amounts.from_agent(self._layout.agents[name]) for name in self._open}
-        for name, amounts in left.items():
-            for deployment in self._layout.on_agent[name]:
-                needs = self._layout.processor(deployment).spec.resources
-                amounts.take(needs, self._staying(deployment))
+        layout = self._layout
+        left = {name: copy(layout.capacity.left[name]) for name in self._open}
+
+        changing = layout.ending | self._moves.keys()
+        names = {one.agent for one in layout.fleet.deployments if owner_of(one) in changing}
+        for name in names & self._open:
+            left[name] = Amounts.from_agent(layout.agents[name])
+            for deployment in layout.on_agent[name]:
+                needs = layout.processor(deployment).spec.resources
+                left[name].take(needs, self._staying(deployment))
 
         return left
 
@@ -188,19 +195,27 @@ class Room:
         may_move = set(map(id, movable.movable_for_room(layout, layout.agents[name])))
 
         for deployment in layout.on_agent[name]:
-            key = owner_of(deployment)
+            key = deployment.network, deployment.processor
             spec = layout.processors[key].spec
             is_copy = deployment.network in layout.fleet.copies
 
             # A processor that lacks room would fill the target of its move with new executors.
-            targets = frozenset[str]()
-            if id(deployment) in may_move and not self._pending[key]:
+            targets = _NOWHERE
+            if id(deployment) in may_move and key not in self._pending:
                 targets = self._allowed_agents(spec)
-                if barred := self._barred(key):
-                    targets = targets.difference(barred)
+                if key in self._barred:
+                    targets -= self._barred[key]
 
             if targets or (is_copy and not deployment.pinned):
-                worker = layout.worker(deployment)
-                busy = spec.executors_for(worker.busy) if worker else 0
+                calls = self._calls.get((deployment.network, deployment.name))
+                busy = spec.executors_for(calls) if calls else 0
                 kind = Kind(targets, spec.resources)
                 yield Resident(deployment, kind, self._staying(deployment), busy, is_copy)
+
+    @cached_property
+    def _calls(self) -> dict[Key, int]:
+        """The running calls by deployment."""
+        workers = self._layout.fleet.workers
+        return {
+            (worker.network, worker.deployment): worker.busy for worker in workers if worker.busy
+        }

@@ -58,7 +58,7 @@ class RoomMaker:
             self._forget_departures(now)
 
         hopeless = self.plan.hopeless if is_recent else ()
-        room = Room(layout, self._targets.open, self._moves, self._barred, hopeless)
+        room = Room(layout, self._targets.open, self._moves, self._barred(), hopeless)
         self.plan = room.plan(unplaced, stranded)
 
     def end_copies(self, layout: Layout) -> list[PlacementStep]:
@@ -111,8 +111,10 @@ class RoomMaker:
         for (source, target), executors in counts.items():
             yield sources[source], target, executors
 
-    def _barred(self, key: Key) -> Set[str]:
-        return self._targets.failures(key).keys() | self._left_at.get(key, {}).keys()
+    def _barred(self) -> dict[Key, set[str]]:
+        """Return the agents that processors have just left, or on which they have failed."""
+        keys = self._targets.failed_processors | self._left_at.keys()
+        return {key: {*self._targets.failures(key), *self._left_at.get(key, ())} for key in keys}
 
     def _forget_departures(self, now: float) -> None:
         self._left_at = {

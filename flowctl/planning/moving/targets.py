@@ -125,6 +125,11 @@ class Targets:
             if history := self._histories.get(name):
                 history.scaled_at = self._now
 
+    @property
+    def failed_processors(self) -> Set[Key]:
+        """The processors that may have `failures`."""
+        return self._failures.keys()
+
     def failures(self, key: Key) -> dict[str, str]:
         """Return the agents on which a processor is not to be tried now, with the reasons."""
         known = self._failures.get(key, {})

@@ -186,7 +186,7 @@ def test_host_constrains():
     agents = [agent("h1", 8), agent("h2", 1)]
     result = plan(fleet([processor(concurrency=2, host="h2")], agents))
     assert brief(result.steps) == [("Create", "parse.deploy1", "h2", 1)]
-    assert result.unplaced[0].reason == "needs 2 slots, 1 free on 1 agent"
+    assert result.unplaced[0].reason == "needs 2 slots, 1 free on host h2"
 
 
 def test_pinned_deployments_count_and_are_left_alone():

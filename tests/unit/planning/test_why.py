@@ -37,4 +37,7 @@ def test_existing_deployments_are_not_counted_twice():
     result = plan(
         fleet([processor(concurrency=3)], [agent("h1", 2)], [deployment("parse.deploy1")])
     )
-    assert result.unplaced[0].reason == "needs 2 more slots, 1 free on 1 agent"
+    assert (
+        result.unplaced[0].reason
+        == "needs 2 more slots, 1 free on 1 agent; slots are held by shop/parse (1)"
+    )

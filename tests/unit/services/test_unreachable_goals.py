@@ -13,6 +13,7 @@ from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.networks.flow import DeploymentSpec
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
 from flowctl.planning.placement import plan
+from flowctl.planning.shortage import MAKING_ROOM
 from flowctl.services import waiting
 from flowctl.services.calls import calls
 from flowctl.services.calls.stalled_calls import StallWatch
@@ -159,3 +160,17 @@ def test_transient_obstacle_does_not_end_a_wait(control: Control) -> None:
     blocked = waiting.ConditionState(False, "no agent", grace=600.0)
     states = iter([blocked, blocked, waiting.ConditionState(True, "ready")])
     assert waiting.until(lambda: next(states), control.clock) == "ready"
+
+
+def test_a_wait_continues_while_the_scheduler_makes_room(control: Control) -> None:
+    apply(control)
+    stores.beat(control.store, "h1", slots=0)
+    control.store.scheduling.acquire("s1", 600.0)
+    snapshot = control.store.fleet.snapshot()
+    (lack,) = plan(snapshot).unplaced
+
+    write_health(control, snapshot, [lack])
+    assert outcome(control).startswith("refused: parse is pending")
+
+    write_health(control, snapshot, [replace(lack, reason=f"{lack.reason}; {MAKING_ROOM}")])
+    assert outcome(control) == "waits"
