@@ -255,7 +255,7 @@ class Flow:
         """Cancel the runs with these tags that have not ended, as `flowctl cancel --tag` does.
 
         Raises:
-            NotFound: no run has them, and no call waits whose tags are unknown.
+            NotFound: no run has them.
             Refused: all have ended; or a run also has other values of a tag, and neither
                 `only_tagged` nor `force` is set; or other steps would end with the tagged calls.
         """

@@ -12,7 +12,7 @@ from typing import Annotated
 
 import typer
 
-from flowctl.base.text.formatting import plural, printable
+from flowctl.base.text.formatting import plural
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.completion import complete_call
 from flowctl.cli.frame.lazy import command_app
@@ -28,7 +28,6 @@ from flowctl.output.render.basics.table import builtin
 from flowctl.output.render.calls.cancellations import cancelled_call, describe_cancellation
 from flowctl.services.calls import cancellations
 from flowctl.services.control import Control
-from flowctl.services.object_names import scope
 from flowctl.services.runs import run_cancellations, tag_requests, tagged_cancellations
 from flowctl.services.runs.tagged_cancellations import OpenRun
 
@@ -84,12 +83,9 @@ def cancel(
 def _cancel_tagged(
     session: Session, control: Control, tags: Selector, *, only_tagged: bool, yes: bool
 ) -> None:
-    runs, warning = tagged_cancellations.runs_to_request(control, tags)
-    if warning:
+    runs = tagged_cancellations.runs_to_request(control, tags)
+    if warning := tagged_cancellations.unread_warning(control, tags, runs):
         print_message(session.flags, f"warning: {warning}")
-    if not runs:
-        _cancel_unknown(session, control, tags, yes=yes)
-        return
     _confirm(session, control, runs, only_tagged=only_tagged, yes=yes)
 
     # Before the request is stored, which a refusal must not leave behind.
@@ -102,15 +98,6 @@ def _cancel_tagged(
         silent = cancellations.await_workers(control, tagged)
         for cancelled in run_cancellations.run_outcomes(control, tagged, silent):
             _report(session, control, cancelled, silent)
-
-
-def _cancel_unknown(session: Session, control: Control, tags: Selector, *, yes: bool) -> None:
-    """Cancel the waiting calls that turn out to have the tags, although none is on record."""
-    calls = f"the waiting calls with {printable(' '.join(tags))} in {scope(control) or 'all apps'}"
-    session.confirm(f"No open run has this tag on record. Cancel {calls}?", yes=yes)
-
-    tagged_cancellations.cancel_unknown(control, tags, force=False)
-    print_message(session.flags, f"{calls} are cancelled when a worker receives them")
 
 
 def _cancel_named(session: Session, control: Control, names: list[str], *, whole: bool) -> None:

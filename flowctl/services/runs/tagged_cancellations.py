@@ -76,12 +76,7 @@ def cancel(
         Refused: a run also contains other work, and neither option is set.
     """
     is_forced = force and not only_tagged
-    runs, warning = runs_to_request(control, selector)
-    if not runs:
-        cancel_unknown(control, selector, force=is_forced)
-        log.warning("%s", warning)
-        return []
-
+    runs = runs_to_request(control, selector)
     if (others := other_work(runs)) and not (only_tagged or force):
         remedy = "set `force` to cancel the whole runs"
         if can_spare(control, runs):
@@ -97,11 +92,6 @@ def cancel(
             requested = [cancellations.request_run(control, run.id) for run in runs]
     silent = cancellations.await_workers(control, requested)
     return run_cancellations.run_outcomes(control, requested, silent)
-
-
-def cancel_unknown(control: Control, selector: Selector, *, force: bool) -> None:
-    """Store a cancellation for the waiting calls whose tags are not on record yet."""
-    tag_requests.store(control, TagAction.CANCEL, selector, force=force, passes=1)
 
 
 def cancel_own_work(
@@ -187,18 +177,19 @@ def _continuing(run: OpenRun, refusal: Refused) -> Refused:
     return Refused(f"run {run.id} continues: {reason}", remedy=refusal.remedy)
 
 
-def runs_to_request(control: Control, selector: Selector) -> tuple[list[OpenRun], str]:
-    """Return the `open_runs`, and the `unread_warning`; with that warning, there may be no run.
-
-    Otherwise raises as `open_runs` does.
-    """
+def runs_to_request(control: Control, selector: Selector) -> list[OpenRun]:
+    """Return the `open_runs`; if there is none, the error also names calls with unknown tags."""
     try:
-        runs = open_runs(control, selector)
-    except (NotFound, NothingToCancel):
-        if warning := unread_warning(control, selector, ()):
-            return [], warning
+        return open_runs(control, selector)
+    except (NotFound, NothingToCancel) as error:
+        if tasks := _tasks_with_unread_calls(control, selector, ()):
+            advice = (
+                f"waiting calls of {tasks} are not cancelled, because their tags are still unknown:"
+                " cancel again when a worker has received them, or use `App.cancel_runs`, which"
+                " also applies to such calls"
+            )
+            error.remedy = "; ".join(filter(None, [error.remedy, advice]))
         raise
-    return runs, unread_warning(control, selector, runs)
 
 
 def _in_time(control: Control, outcomes: Sequence[Cancelled]) -> list[Cancelled]:
@@ -325,6 +316,15 @@ def _without_ended(control: Control, run_ids: Sequence[RunId]) -> list[RunId]:
 
 def unread_warning(control: Control, selector: Selector, runs: Sequence[OpenRun]) -> str:
     """Return a warning of waiting calls whose inputs may have the tags; empty if none waits."""
+    if tasks := _tasks_with_unread_calls(control, selector, runs):
+        return (
+            f"waiting calls of {tasks} whose tags are still unknown are cancelled when a "
+            "worker receives them; a step of a composition may start first"
+        )
+    return ""
+
+
+def _tasks_with_unread_calls(control: Control, selector: Selector, runs: Sequence[OpenRun]) -> str:
     tagging = queued_item_tags.tagging_sockets(control, selector)
     sockets = {socket.queue: socket.name for socket in tagging}
     with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
@@ -335,11 +335,7 @@ def unread_warning(control: Control, selector: Selector, runs: Sequence[OpenRun]
         if any(ready.values()) and sum(ready.values()) > _count_known(control, runs, sockets):
             unread |= {queue for queue, count in ready.items() if count}
         if unread:
-            tasks = first_of(sorted(sockets[queue] for queue in unread))
-            return (
-                f"waiting calls of {tasks} whose tags are still unknown are cancelled when a "
-                "worker receives them; a step of a composition may start first"
-            )
+            return first_of(sorted(sockets[queue] for queue in unread))
     return ""
 
 

@@ -274,7 +274,4 @@ def test_a_cancellation_by_a_tag_warns_of_calls_that_have_no_tags_yet(flow: Loca
     flow.advance("2h")
     flow.pause()
     flow._control.broker.publish([untagged_reminder()])
-    assert (
-        "waiting calls of tasks.remind whose tags are still unknown"
-        in run_command(flow._control, words)[1]
-    )
+    assert "waiting calls of tasks.remind are not cancelled" in run_command(flow._control, words)[1]

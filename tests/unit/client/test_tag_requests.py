@@ -360,11 +360,21 @@ def test_a_cancellation_that_fails_stores_nothing(flow: LocalFlow) -> None:
 
     for tenant in (GONE, "b", "other"):
         notify.options(delay="1h").send(tenant)
-    assert "not confirmed" in run_command(control, words, decline)[1]
+    code, text = run_command(control, [*words, "-y"])
+    assert (code, "waiting calls of tasks.notify are not cancelled" in text) == (4, True)
+    with pytest.raises(NotFound) as raised:
+        tagged_cancellations.cancel(control, (f"tenant={GONE}",))
+    assert "App.cancel_runs" in raised.value.remedy
+
+    for _ in range(2):
+        charge.options(tags={"tenant": "b"}, delay="1h").send("b")
+    assert "not confirmed" in run_command(control, ["cancel", "--tag", "tenant=b"], decline)[1]
     assert control.store.traffic.tag_requests.rules("tenants") == []
 
-    assert run_command(control, words)[0] == 0
-    assert tagged_cancellations.cancel(control, ("tenant=b",)) == []
+    # With a run on record, the request also applies to the call whose tags are unknown.
+    code, text = run_command(control, ["cancel", "--tag", "tenant=b", "-y"])
+    assert (code, "whose tags are still unknown are cancelled" in text) == (0, True)
+    assert app.cancel_runs(TAG) == []
     end_delays(flow)
     assert DONE == ["other"]
 
