@@ -9,7 +9,6 @@ from functools import partial
 from types import MappingProxyType, TracebackType
 from typing import TYPE_CHECKING, Literal, Self
 
-from flowctl.base.clock import within
 from flowctl.base.config.cluster_use import note_use
 from flowctl.base.config.settings import load
 from flowctl.base.text.environments import in_environment
@@ -49,8 +48,6 @@ if TYPE_CHECKING:
     from flowctl.model.calls.waits import Wait
     from flowctl.model.listed_runs import ListedRun
     from flowctl.portable.tasks.runs import DeletedCalls
-    from flowctl.services.control import Control
-    from flowctl.services.networks.release_checks import Request
 
 
 class Flow:
@@ -362,7 +359,7 @@ class Flow:
                 `wait`, a processor cannot start; the commit is that of a late pipeline.
         """
         _require_cluster("Flow.apply")
-        from flowctl.services.networks import release_checks
+        from flowctl.services.networks import release_checks, unattended_releases
 
         control = self._session.control.with_comment(comment)
         database.require_own_schema(control)
@@ -373,37 +370,16 @@ class Flow:
         share = None if canary is None else str(canary)
         limit = timeout_seconds(decide_within)
         request = release_checks.Request(canary=share, within=limit, allow_older=allow_older)
-        seconds = timeout_seconds(timeout)
-        return self._release(control, parsed_recipes, request, wait=wait, timeout=seconds)
 
-    def _release(
-        self,
-        control: Control,
-        parsed_recipes: list[recipe_reading.Recipe],
-        request: Request,
-        *,
-        wait: bool,
-        timeout: float,
-    ) -> bool:
-        _require_cluster("Flow.apply")
-        from flowctl.services.networks import release_checks
-        from flowctl.services.networks.checkouts import with_checkout
-
-        with within(timeout or None):
-            committed = [with_checkout(parsed) for parsed in parsed_recipes]
-            plans = release_checks.review(control, applying.plan(control, committed), request)
-            release_checks.refuse(plans)
-            for planned in plans:
-                _log_warnings(planned.warnings)
-
-            return applying.carry_out(
-                control,
-                plans,
-                wait=wait,
-                timeout=timeout,
-                plan_again=release_checks.replanner(control, committed, plans, request),
-                on_applied=self._on_applied,
-            )
+        return unattended_releases.release(
+            control,
+            parsed_recipes,
+            request,
+            wait=wait,
+            timeout=timeout_seconds(timeout),
+            on_warnings=_log_warnings,
+            on_applied=self._on_applied,
+        )
 
     def find_rollout(self, name: str = "") -> rollout_handles.RolloutHandle:
         """Return the active or latest rollout of a canary, or one by its name.

@@ -40,10 +40,19 @@ def other_tags(tags: Collection[Tag], selector: Selector) -> list[str]:
     >>> other_tags([Tag("order", "11"), Tag("order", "12"), Tag("shop", "ch")], ("12",))
     ['order=11']
     """
+    return sorted(f"{tag.name}={tag.value}" for tag in _other_values(tags, selector))
+
+
+def other_receivers(receivers: Sequence[tuple[Tag, str]], selector: Selector) -> frozenset[str]:
+    """Return the calls that have received the `other_tags`."""
+    others = _other_values([tag for tag, _ in receivers], selector)
+    return frozenset(call_id for tag, call_id in receivers if tag in others)
+
+
+def _other_values(tags: Collection[Tag], selector: Selector) -> set[Tag]:
     matched = {tag for tag in tags if any(matches(tag, term) for term in selector)}
     names = {tag.name for tag in matched}
-    others = {tag for tag in tags if tag.name in names} - matched
-    return sorted(f"{tag.name}={tag.value}" for tag in others)
+    return {tag for tag in tags if tag.name in names} - matched
 
 
 def other_keys(calls: Iterable[Call], selected: Collection[str]) -> list[str]:

@@ -11,6 +11,8 @@ from flowctl.model.ids import CallId
 
 Path = tuple[int, ...]
 """The path of a node: indexes of children from the root; chunks of a segment count as children."""
+Position = tuple[CallId, Path]
+"""A canvas, and the path of a node in it."""
 
 CAUGHT_MARK = "+"
 HANDLER_MARK = "^"

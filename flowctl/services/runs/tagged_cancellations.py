@@ -62,8 +62,13 @@ class OpenRun(Struct, frozen=True, kw_only=True):
     """
     others: Sequence[str]
     """Other work that ends with the run, such as `order=11` if the selector is `order=12`."""
-    has_others_in_tagged: bool = False
-    """Whether some of that work follows from a tagged call, and so counts as tagged."""
+    other_receivers: frozenset[str]
+    """The calls that received other values of the tags."""
+
+    @property
+    def has_others_in_tagged(self) -> bool:
+        """Whether one of these follows from a tagged call, and so counts as tagged."""
+        return not self.other_receivers.isdisjoint(self.tagged or ())
 
 
 def cancel(
@@ -252,16 +257,14 @@ def refuse_tagged(control: Control, runs: Sequence[OpenRun]) -> None:
 
 
 def _effect_on_steps(control: Control, run: OpenRun, tagged: frozenset[str]) -> str:
-    other_tags = set(run.others)
-    receivers = control.store.tags.receivers(run.id)
-    of_others = {id_ for tag, id_ in receivers if f"{tag.name}={tag.value}" in other_tags}
-
     try:
-        ended = sibling_steps.ended_with(control, run.calls, tagged, of_others)
+        layout = sibling_steps.read_layout(control, run.calls, tagged)
     except StateDenied:
         pointers = (read_pointer(call.canvas) for call in run.calls if call.id in tagged)
         is_step = any(pointer and pointer.canvas not in tagged for pointer in pointers)
         return "this account may not read which other steps would end with it" if is_step else ""
+
+    ended = layout.ended_with(tagged, run.other_receivers)
     return f"{plural(len(ended), 'other step')} would end with it" if ended else ""
 
 
@@ -359,7 +362,7 @@ def _combined(first: OpenRun, second: OpenRun) -> OpenRun:
         calls=first.calls,
         tagged=tagged,
         others=[*first.others, *second.others],
-        has_others_in_tagged=first.has_others_in_tagged or second.has_others_in_tagged,
+        other_receivers=first.other_receivers | second.other_receivers,
     )
 
 
@@ -388,9 +391,7 @@ def _open_runs_from(
     tagged = find_tagged(
         control, traced, receivers, {term: with_key & ids for term, ids in keyed_calls.items()}
     )
-    is_mixed = any(
-        id_ in (tagged or ()) and f"{tag.name}={tag.value}" in others for tag, id_ in receivers
-    )
+    other_receivers = tagged_calls.other_receivers(receivers, tuple(keyed_calls))
     if with_key:
         others += tagged_calls.other_keys(traced, tagged or with_key)
     for id_ in sorted(open_calls.keys() - matching):
@@ -398,7 +399,7 @@ def _open_runs_from(
         others += tagged_calls.other_calls(open_calls[id_], sent, tagged or ())
     return [
         OpenRun(
-            id=id_, calls=run_calls, tagged=tagged, others=others, has_others_in_tagged=is_mixed
+            id=id_, calls=run_calls, tagged=tagged, others=others, other_receivers=other_receivers
         )
         for id_, run_calls in open_calls.items()
     ]

@@ -207,8 +207,7 @@ def _own_calls(
         return list(run_calls)
 
     later = tagged_calls.later_calls(call_descent.links(control, run_calls))
-    with_others = [call_id for tag, call_id in receivers if f"{tag.name}={tag.value}" in others]
-    of_others = tagged_calls.reachable(with_others, later)
+    of_others = tagged_calls.reachable(tagged_calls.other_receivers(receivers, selector), later)
     handlers = related_calls.handlers_of(run_calls, tagged - of_others)
     own = (tagged | tagged_calls.reachable(handlers, later)) - of_others
     return [call for call in run_calls if call.id in own]
