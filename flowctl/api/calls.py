@@ -91,9 +91,7 @@ class CallHandlers:
         warnings: list[str] = []
         with send_warnings.shown_by(warnings.append):
             response = await self._call(request)
-        for warning in warnings:
-            response.headers.append("Flowctl-Warning", warning)
-        return response
+        return _with_warnings(response, warnings)
 
     async def _call(self, request: Request) -> Response:
         preference = request.headers.get("prefer", "")
@@ -353,12 +351,16 @@ class CallHandlers:
                 force=_is_set(request, "force"),
             )
 
-        cancelled_runs = await asyncio.to_thread(act)
+        warnings: list[str] = []
+        with send_warnings.shown_by(warnings.append):
+            cancelled_runs = await asyncio.to_thread(act)
+
         status = 202 if any(run.unconfirmed for run in cancelled_runs) else 200
-        return json_response(
+        response = json_response(
             {"version": VERSION, "kind": "cancelled runs", "items": builtin(cancelled_runs)},
             status=status,
         )
+        return _with_warnings(response, warnings)
 
 
 async def _in_send_thread(step: Callable[[], T]) -> T:
@@ -410,6 +412,14 @@ def _options(request: Request, token: Token) -> SendOptions:
         tags.append(f"{_KEY}={canonical(given_key)}")
     options = options.with_tags(tags or None)
     return options.with_urgency(headers.get("flowctl-priority", ""), headers.get("flowctl-expires"))
+
+
+def _with_warnings(response: Response, warnings: list[str]) -> Response:
+    for warning in warnings:
+        # A warning may quote the reason of a lock, and a header is one line of ASCII.
+        line = " ".join(warning.split()).encode("ascii", "backslashreplace").decode()
+        response.headers.append("Flowctl-Warning", line)
+    return response
 
 
 def _accepts_events(request: Request) -> bool:

@@ -2,23 +2,24 @@
 
 A tag belongs to a run, but one call has received the tag. If a task sends a call for each order,
 one run has the tags of all orders. The call that received `order=12` belongs to that order, and so
-do its descendants. `planning/tagged_calls.py` has the rules.
+do its descendants. `planning/tagged_calls.py` has the rules, and `planning/passed_tags.py` those
+for the later steps of a pipeline.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 
 from msgspec import structs
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.joining import JOINED_BY
 from flowctl.model.calls.tags import Selector, Tag
-from flowctl.model.ids import RunId
+from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
-from flowctl.planning import tagged_calls
+from flowctl.planning import passed_tags, tagged_calls
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 
@@ -38,6 +39,32 @@ def _gathering_calls(control: Control, run_calls: Sequence[Call]) -> dict[str, s
     generators = {plug.name: plug.spec.gather for plug in plugs if plug.spec.gather}
     present = [structs.replace(call, socket=names[call.id][1]) for call in run_calls]
     return tagged_calls.gathering_calls(present, generators)
+
+
+def find_tagged(
+    control: Control,
+    traced: Sequence[Call],
+    receivers: Sequence[tuple[Tag, str]],
+    keyed_calls: Mapping[str, Set[str]],
+) -> frozenset[str] | None:
+    """Return the calls that match each term, themselves or by an ancestor.
+
+    Returns None if that is not recorded.
+    """
+    traffic = control.store.traffic
+    successors = tagged_calls.later_calls(links(control, traced))
+    recorded = {call.id for call in traced}
+    by_term = []
+    for term, with_key in keyed_calls.items():
+        ids = [CallId(id_) for tag, id_ in receivers if tagged_calls.matches(tag, term)]
+        # An earlier release recorded tags without the call that received them.
+        if "" in ids:
+            return None
+        # A function gives its tag to the first ID of a key, which may have been used again.
+        latest = traffic.keys.present(traced[0].network, ids).values() if traced else ids
+        receiving = ({*ids} & {*latest}) | ({*ids, *latest} & recorded)
+        by_term.append(tagged_calls.reachable({*receiving, *with_key}, successors))
+    return frozenset(set.intersection(*by_term))
 
 
 def inherit_tags(control: Control, replayed: Mapping[str, Call], socket: Socket) -> None:
@@ -70,6 +97,9 @@ def _tags_by_replay(
     if received.keys() - {source}:
         run_calls = control.store.traffic.calls.run(source)
         earlier = tagged_calls.earlier_calls(links(control, run_calls))
+        for tag, step in passed_tags.certain(passed_tags.passed(run_calls, receivers)):
+            received[step].add(tag)
+
     of_others = {} if tagged_calls.has_several_values(receivers) else dict(receivers)
     inherited = {}
     for run_id, call in replayed.items():

@@ -83,6 +83,10 @@ class Layout:
         ended = closed_now | self._beside(future, spares_own=True) | following & of_others
         return ended - cancelled - self._finished
 
+    def unfinished(self) -> set[str]:
+        """Return the steps that are open, can be retried, or are not sent yet."""
+        return self._open | (self._steps.keys() - self._recorded)
+
     def following(self, cancelled: Set[str]) -> set[str]:
         """Return the steps that come after these calls in the pipelines that they close."""
         closed = self._closed(cancelled - self._finished, are_pipelines=True)

@@ -9,7 +9,7 @@ rules.
 from __future__ import annotations
 
 import logging
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import suppress
 
 from msgspec import Struct
@@ -24,7 +24,7 @@ from flowctl.model.calls.cancellation_keys import Cancellable
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tag_requests import TagAction, TagRequest, check_selector
-from flowctl.model.calls.tags import Selector, Tag
+from flowctl.model.calls.tags import Selector
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning import tagged_calls
@@ -33,6 +33,7 @@ from flowctl.services.control import Control
 from flowctl.services.queues import backlog, stored_calls
 from flowctl.services.records import call_descent, call_selectors, send_warnings, tags
 from flowctl.services.runs import (
+    later_steps,
     queued_item_tags,
     removed_failures,
     run_cancellations,
@@ -56,7 +57,7 @@ class OpenRun(Struct, frozen=True, kw_only=True):
     id: RunId
     calls: Sequence[Call]
     tagged: frozenset[str] | None
-    """The calls that received the tags or have the key, with their descendants.
+    """The calls that received the tags or have the key, with their descendants and later steps.
 
     None if that is not recorded.
     """
@@ -64,10 +65,12 @@ class OpenRun(Struct, frozen=True, kw_only=True):
     """Other work that ends with the run, such as `order=11` if the selector is `order=12`."""
     other_receivers: frozenset[str]
     """The calls that received other values of the tags."""
+    undecided_steps: frozenset[str]
+    """The open steps after tagged ones that do not count as tagged; see `later_steps.py`."""
 
     @property
     def has_others_in_tagged(self) -> bool:
-        """Whether one of these follows from a tagged call, and so counts as tagged."""
+        """Whether a call with another value follows from a tagged one, and so counts as tagged."""
         return not self.other_receivers.isdisjoint(self.tagged or ())
 
 
@@ -115,6 +118,9 @@ def cancel_own_work(
         log.warning("%s", warning)
 
     spared = {} if force else _with_other_work(control, runs)
+    if not force and (warning := later_steps_warning(run for run in runs if run.id not in spared)):
+        log.warning("%s", warning)
+
     with tag_requests.stored(control, TagAction.CANCEL, selector, force=force, spared=spared):
         requested, refusals = _request_each(control, runs, spared, force=force)
         silent = cancellations.await_workers(control, requested) if requested else ()
@@ -146,6 +152,10 @@ def cancel_stored(
 
     for refusal in refusals:
         log.warning("a cancellation by tags is incomplete: %s", refusal.message)
+
+    continuing = [] if request.is_forced else [run for run in left if run.id not in to_spare]
+    if warning := later_steps_warning(continuing):
+        log.warning("a cancellation by tags is incomplete: %s", warning)
 
 
 def _with_other_work(control: Control, runs: Sequence[OpenRun]) -> dict[str, Refused]:
@@ -363,6 +373,7 @@ def _combined(first: OpenRun, second: OpenRun) -> OpenRun:
         tagged=tagged,
         others=[*first.others, *second.others],
         other_receivers=first.other_receivers | second.other_receivers,
+        undecided_steps=first.undecided_steps | second.undecided_steps,
     )
 
 
@@ -385,12 +396,18 @@ def _open_runs_from(
     }
     if not open_calls:
         return []
+
     receivers = [row for id_ in runs for row in control.store.tags.receivers(id_)]
     with_key = {run_id, *(call.id for call in traced)} & set[str]().union(*keyed_calls.values())
+    keyed_in_run = {term: with_key & ids for term, ids in keyed_calls.items()}
+    tagged = call_descent.find_tagged(control, traced, receivers, keyed_in_run)
+
+    later = later_steps.LaterSteps()
+    if tagged is not None and run_id not in tagged:
+        later = later_steps.find(control, traced, receivers, keyed_in_run, tagged)
+        tagged |= later.own
+
     others = tagged_calls.other_tags({tag for tag, _ in receivers}, tuple(keyed_calls))
-    tagged = find_tagged(
-        control, traced, receivers, {term: with_key & ids for term, ids in keyed_calls.items()}
-    )
     other_receivers = tagged_calls.other_receivers(receivers, tuple(keyed_calls))
     if with_key:
         others += tagged_calls.other_keys(traced, tagged or with_key)
@@ -399,36 +416,25 @@ def _open_runs_from(
         others += tagged_calls.other_calls(open_calls[id_], sent, tagged or ())
     return [
         OpenRun(
-            id=id_, calls=run_calls, tagged=tagged, others=others, other_receivers=other_receivers
+            id=id_,
+            calls=run_calls,
+            tagged=tagged,
+            others=others,
+            other_receivers=other_receivers,
+            undecided_steps=later.undecided,
         )
         for id_, run_calls in open_calls.items()
     ]
 
 
-def find_tagged(
-    control: Control,
-    traced: Sequence[Call],
-    receivers: Sequence[tuple[Tag, str]],
-    keyed_calls: dict[str, set[str]],
-) -> frozenset[str] | None:
-    """Return the calls that match each term, themselves or by an ancestor.
-
-    Returns None if that is not recorded.
-    """
-    traffic = control.store.traffic
-    successors = tagged_calls.later_calls(call_descent.links(control, traced))
-    recorded = {call.id for call in traced}
-    by_term = []
-    for term, with_key in keyed_calls.items():
-        ids = [CallId(id_) for tag, id_ in receivers if tagged_calls.matches(tag, term)]
-        # An earlier release recorded tags without the call that received them.
-        if "" in ids:
-            return None
-        # A function gives its tag to the first ID of a key, which may have been used again.
-        latest = traffic.keys.present(traced[0].network, ids).values() if traced else ids
-        receiving = ({*ids} & {*latest}) | ({*ids, *latest} & recorded)
-        by_term.append(tagged_calls.reachable({*receiving, *with_key}, successors))
-    return frozenset(set.intersection(*by_term))
+def later_steps_warning(runs: Iterable[OpenRun]) -> str:
+    """Return a warning of the `undecided_steps`, which a cancellation of tagged calls leaves."""
+    if not (ids := [run.id for run in runs if run.undecided_steps]):
+        return ""
+    return (
+        f"steps after a tagged one continue in {plural(len(ids), 'run')}, because they may also "
+        f"serve other work: {first_of(ids)}; to end them, cancel the whole run"
+    )
 
 
 def request_tagged(control: Control, runs: Sequence[OpenRun]) -> list[Cancelled]:
@@ -442,8 +448,12 @@ def request_tagged(control: Control, runs: Sequence[OpenRun]) -> list[Cancelled]
     refuse_tagged(control, runs)
     requested = [_request_tagged_of(control, run, runs) for run in runs]
     effective = [outcome for outcome in requested if _has_effect(outcome)]
+
+    warning = later_steps_warning(runs)
     if not effective:
-        raise Refused("nothing to cancel: the calls with this tag ended already")
+        raise Refused("nothing to cancel: the calls with this tag ended already", remedy=warning)
+    if warning:
+        send_warnings.warn(warning)
     return effective
 
 

@@ -1,8 +1,9 @@
 """Deletes the records of the ended runs that have some tags, as for a customer who has left.
 
-A run is deleted as a whole if its first call has the tags, and no call has another value of them.
-Any other run is *shared*: only its tagged calls and their descendants are deleted. A shared run
-keeps the tags of the selector, because its other calls may still contain the data.
+A run is deleted as a whole if its first call or all its steps have the tags, and no call has
+another value of them. Any other run is *shared*: only its tagged calls are deleted, with their
+descendants and later steps. A shared run keeps the tags of the selector, because its other calls
+may still contain the data.
 """
 
 from __future__ import annotations
@@ -14,11 +15,12 @@ from msgspec import Struct
 
 from flowctl.base.system.polling import poll
 from flowctl.base.text.formatting import plural
-from flowctl.errors import Denied, Unavailable
+from flowctl.errors import Denied, StateDenied, Unavailable
 from flowctl.model.addresses import has_socket, queue_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, own_failures
 from flowctl.model.calls.cancellation_keys import Cancellable
+from flowctl.model.calls.canvas import Canvas
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.calls.tag_requests import TagAction, check_selector
 from flowctl.model.calls.tags import Match, Selector, Tag, split_term
@@ -26,7 +28,7 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.ids import RunId
 from flowctl.model.networks.stored_schedules import ScheduleFilter
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.planning import tagged_calls
+from flowctl.planning import passed_tags, tagged_calls
 from flowctl.portable.tasks.runs import DeletedCalls
 from flowctl.services import change_log
 from flowctl.services.calls import retry_checks
@@ -40,7 +42,6 @@ from flowctl.services.runs import (
     related_calls,
     removed_failures,
     tag_requests,
-    tagged_cancellations,
     unstarted_runs,
 )
 from flowctl.services.values import collection
@@ -202,7 +203,11 @@ def _own_calls(
         return list(run_calls)
 
     no_keys = {term: set[str]() for term in selector}
-    tagged = tagged_cancellations.find_tagged(control, run_calls, receivers, no_keys) or frozenset()
+    later_steps = passed_tags.certain(
+        passed_tags.passed(run_calls, receivers, _canvases(control, run_calls))
+    )
+    with_steps = [*receivers, *later_steps]
+    tagged = call_descent.find_tagged(control, run_calls, with_steps, no_keys) or frozenset()
     if run_id in tagged and not others:
         return list(run_calls)
 
@@ -210,7 +215,19 @@ def _own_calls(
     of_others = tagged_calls.reachable(tagged_calls.other_receivers(receivers, selector), later)
     handlers = related_calls.handlers_of(run_calls, tagged - of_others)
     own = (tagged | tagged_calls.reachable(handlers, later)) - of_others
+
+    # The call of a sent composition has no tag, but has the arguments of its steps.
+    if own and not others and all(call.id in own for call in run_calls if has_socket(call.socket)):
+        return list(run_calls)
     return [call for call in run_calls if call.id in own]
+
+
+def _canvases(control: Control, run_calls: Sequence[Call]) -> list[Canvas]:
+    """Return the stored compositions of an ended run; they have the steps that were never sent."""
+    ids = [call.id for call in run_calls if call.outputs and call.status is not CallStatus.FINISHED]
+    with suppress(StateDenied):
+        return control.store.traffic.canvases.find(ids) if ids else []
+    return []
 
 
 def _awaits_repair(control: Control, calls: Sequence[Call]) -> bool:

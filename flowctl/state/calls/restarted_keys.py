@@ -11,14 +11,17 @@ not run again, so the failures of the calls that it has sent stay open.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from typing import NamedTuple
 
 from flowctl.errors import Refused
+from flowctl.model.calls.tags import Tag
 from flowctl.model.ids import CallId, RunId, alone
+from flowctl.planning import passed_tags
 from flowctl.planning.tagged_calls import has_several_values
 from flowctl.state.calls.call_ancestry import Ancestry
 from flowctl.state.calls.call_rows import lock_records
+from flowctl.state.calls.calls import Calls
 from flowctl.state.calls.canvas_closing import Closing
 from flowctl.state.calls.canvas_rows import CANCELLED, CanvasRows, LockedCanvas
 from flowctl.state.calls.dropped import drop
@@ -104,6 +107,7 @@ class RestartedKeys(Repository):
         unsettled = set(former) - failed.restarted(former)
         holders = keys.holders(network, sorted(unsettled), unsettled)
         renewed: set[CallId] = set()
+        replaced_by: dict[CallId, Work] = {}
         for own in failed.unsuccessful(list(holders.values())):
             finding = failed.examine(own)
             if finding.obstacles:
@@ -118,15 +122,10 @@ class RestartedKeys(Repository):
                     keys.renew(network, keys.holders(network, inner, set(inner)), delay)
                 repaired += [work.calls[0], *inner]
 
-            successors = dict.fromkeys(repaired, successor) | {
-                id_: next_id(id_) for id_ in with_key
-            }
-            failed.settlements.add(
-                [Settlement(old, Repair.RESTARTED, new) for old, new in successors.items()]
-            )
-            if successor in starts:
-                self._inherit_tags(own, successor, network, starts[successor])
+            failed.settlements.add(_settlements(repaired, successor, with_key))
+            replaced_by[successor] = own
 
+        self._inherit_tags(replaced_by, network, starts)
         if free := {first: last for first, last in holders.items() if last in renewed}:
             keys.renew(network, free, delay)
         return set(map(next_id, renewed)), set(holders.values()) - renewed
@@ -139,17 +138,39 @@ class RestartedKeys(Repository):
         for id_ in sorted(locked.keys() & ids):
             Closing(rows, CANCELLED).cancel(locked[id_])  # this frees its place in a limit
 
-    def _inherit_tags(self, work: Work, run_id: CallId, network: str, socket: str) -> None:
-        """Give a new run the tags of the former one; those of several items return with them."""
+    def _inherit_tags(
+        self, works: Mapping[CallId, Work], network: str, starts: Mapping[CallId, str]
+    ) -> None:
+        """Give new runs the tags of the former ones; those of several items return with them."""
         tags = Tags(self.database)
-        receivers = tags.receivers(work.run_id)
-        takes_all = work.is_whole_run and not has_several_values(receivers)
-        inherited = dict(receivers) if takes_all else {}
-
+        new_runs = {run_id: work for run_id, work in works.items() if run_id in starts}
+        by_run = tags.receivers_in({work.run_id for work in new_runs.values()})
+        passed = {id_: self._passed_tags(id_, receivers) for id_, receivers in by_run.items()}
         ancestry = Ancestry(self.database)
-        earlier = {
-            step.id for call in ancestry.read_ids(work.calls) for step in ancestry.path(call)
-        }
-        own = {"", *work.calls, *earlier}
-        inherited |= {tag: run_id for tag, call_id in receivers if call_id in own}
-        tags.copy({work.run_id: {run_id: inherited}}, network, socket)
+
+        for run_id, work in new_runs.items():
+            receivers = by_run[work.run_id]
+            takes_all = work.is_whole_run and not has_several_values(receivers)
+            inherited = dict(receivers) if takes_all else {}
+
+            calls = ancestry.read_ids(work.calls)
+            own = {"", *work.calls, *(step.id for call in calls for step in ancestry.path(call))}
+            with_steps = [*receivers, *passed[work.run_id]]
+            inherited |= {tag: run_id for tag, call_id in with_steps if call_id in own}
+            tags.copy({work.run_id: {run_id: inherited}}, network, starts[run_id])
+
+    def _passed_tags(
+        self, run_id: str, receivers: Sequence[tuple[Tag, str]]
+    ) -> list[tuple[Tag, str]]:
+        """Return the tags that the steps of a run get from earlier steps."""
+        if all(call_id in ("", run_id) for _, call_id in receivers):
+            return []
+        return passed_tags.certain(passed_tags.passed(Calls(self.database).run(run_id), receivers))
+
+
+def _settlements(
+    repaired: Sequence[CallId], successor: CallId, with_key: Set[CallId]
+) -> list[Settlement]:
+    """Return the rows for restarted work; a call with a key is succeeded by the next of its key."""
+    successors = dict.fromkeys(repaired, successor) | {id_: next_id(id_) for id_ in with_key}
+    return [Settlement(old, Repair.RESTARTED, new) for old, new in successors.items()]
