@@ -253,8 +253,11 @@ def start(control: Control, prepared: PreparedCanvases) -> Committed:
         raise
     first_steps = [step for steps in committed.next_steps.values() for step in steps]
     publishing.publish_stored(control, first_steps, prepared.sockets)
-    for warning in prepared.restart.warnings if prepared.restart else ():
+
+    restart_warnings = prepared.restart.warnings if prepared.restart else ()
+    for warning in restart_warnings:
         send_warnings.warn(warning)
+
     if has_same_steps:
         repeated_keys.check(control, prepared.launches[0].call.network, prepared.inputs)
     return committed

@@ -65,9 +65,9 @@ def _earlier_calls(
     calls: dict[str, Call] = {call.id: call for call in unrecorded}
     unread = {*call_ids, *(call.parent for call in unrecorded if call.parent)}
     for _ in range(_MOST_ANCESTORS):
-        found = control.store.traffic.calls.find(sorted(unread))
-        calls |= {call.id: call for call in found}
-        if not (unread := {call.parent for call in found if call.parent} - calls.keys()):
+        level = control.store.traffic.calls.find(sorted(unread))
+        calls |= {call.id: call for call in level}
+        if not (unread := {call.parent for call in level if call.parent} - calls.keys()):
             break
     links = [*_chain_links(calls), *call_descent.links(control, list(calls.values()))]
     return tagged_calls.earlier_calls(links)

@@ -52,12 +52,12 @@ class Ancestry:
 
     def read(self, *where: Any) -> list[Record]:
         """Return the calls that match all conditions."""
-        found = level = self._select(*where)
+        matching = level = self._select(*where)
         while level:
             ids = {id_ for record in level for id_ in (record.origin, record.run_id) if id_}
             unread = sorted(id_ for id_ in ids if id_ not in self._records)
             level = [row for chunk in chunks(unread) for row in self._select(CallRow.id.in_(chunk))]
-        return found
+        return matching
 
     def read_ids(self, ids: Collection[str]) -> list[Record]:
         """Return those of these calls that are recorded."""

@@ -67,8 +67,8 @@ class Settlements(Repository):
         """Store repairs in the transaction of their effects; `show call` gets an event."""
         database = self.database
         now = database.clock.now()
-        found = look_up(database, _RECORD, [(row.call_id,) for row in repairs])
-        places = {id_: (network, run_id) for id_, network, run_id, _ in found}
+        records = look_up(database, _RECORD, [(row.call_id,) for row in repairs])
+        places = {id_: (network, run_id) for id_, network, run_id, _ in records}
         recorded = [row for row in sorted(repairs) if row.call_id in places]
 
         self._insert([(*row, places[row.call_id][1], micros(now)) for row in recorded])
