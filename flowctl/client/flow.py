@@ -371,14 +371,10 @@ class Flow:
         limit = timeout_seconds(decide_within)
         request = release_checks.Request(canary=share, within=limit, allow_older=allow_older)
 
+        seconds = timeout_seconds(timeout)
+        callbacks = _log_warnings, self._on_applied
         return unattended_releases.release(
-            control,
-            parsed_recipes,
-            request,
-            wait=wait,
-            timeout=timeout_seconds(timeout),
-            on_warnings=_log_warnings,
-            on_applied=self._on_applied,
+            control, parsed_recipes, request, *callbacks, wait=wait, timeout=seconds
         )
 
     def find_rollout(self, name: str = "") -> rollout_handles.RolloutHandle:

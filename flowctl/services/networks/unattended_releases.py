@@ -15,11 +15,11 @@ def release(
     control: Control,
     recipes: Sequence[Recipe],
     request: release_checks.Request,
+    on_warnings: Callable[[Iterable[str]], None],
+    on_applied: Callable[[applying.Applied], None],
     *,
     wait: bool,
     timeout: float,
-    on_warnings: Callable[[Iterable[str]], None],
-    on_applied: Callable[[applying.Applied], None],
 ) -> bool:
     """Apply recipes unless a check refuses them; return whether anything changed."""
     with within(timeout or None):

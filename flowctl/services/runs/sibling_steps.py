@@ -59,7 +59,7 @@ class Layout:
         failed = {id_: step for id_, step in pointers.items() if step and not step.keep}
         self._open = {*sent, *failed}
 
-        planned = {
+        planned: dict[str, Pointer] = {
             node_id(canvas.id, path): pointer_of(canvas, path)
             for canvas in canvases.values()
             for path, _ in positioned_steps(canvas.program)

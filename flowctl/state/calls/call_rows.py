@@ -31,12 +31,14 @@ from flowctl.state.db.fields import (
     micros,
 )
 from flowctl.state.db.rows import select
+from flowctl.state.db.tables import columns
 from flowctl.state.db.traffic_tables import CALL_IS_UNRUN, EXPECTED_MARK, STEP_MARK, CallRow
 
 COLUMNS = (*Call.__struct_fields__, "processor", "at", "error")
 WITH_INPUT = (*COLUMNS, "input", "input_type")
 times_of = itemgetter(*map(COLUMNS.index, ("received_at", "started_at", "finished_at")))
 """Return the times in a row, as microseconds."""
+LISTED_FIELDS = tuple(name for name in Call.__struct_fields__ if name != "output")
 
 
 def _recorded_text(text: str) -> str:
@@ -109,6 +111,18 @@ def call_row(database: Database, call: Call, *more: object) -> Row:
     failure = call.failure
     error = _recorded_text(error_of(failure))[:500] if failure else ""
     return (*values, processor_of(call.socket), at, error, *more)
+
+
+def listed_call(row: tuple[Any, ...]) -> Call:
+    """Return the call in a row of the `LISTED_FIELDS`."""
+    return Call(**dict(zip(LISTED_FIELDS, row, strict=True)))
+
+
+def list_calls(database: Database, *where: Any) -> list[Call]:
+    """Return calls without their printed output, oldest first."""
+    order = (CallRow.at, CallRow.seq)
+    rows = select(database, columns(CallRow, LISTED_FIELDS), *where, order=order)
+    return [listed_call(row) for row in rows]
 
 
 def write_omissions(database: Database, calls: Iterable[Call]) -> None:

@@ -33,6 +33,7 @@ from flowctl.portable.formats.references import MARK
 from flowctl.state.calls import previous_release
 from flowctl.state.calls.call_conditions import HAS_OWN_FAILURE, conditions_of
 from flowctl.state.calls.call_deletion import CallDeletion
+from flowctl.state.calls.call_rows import LISTED_FIELDS, list_calls, listed_call
 from flowctl.state.calls.long_runs import LongRun, find_long
 from flowctl.state.calls.previous_release import NOT_RELAY
 from flowctl.state.db.bulk_sql import chunks
@@ -48,7 +49,6 @@ from flowctl.state.db.traffic_tables import (
 )
 from flowctl.state.records.retention import awaits_dropped_steps, expired_calls
 
-_LISTED_FIELDS = tuple(name for name in Call.__struct_fields__ if name != "output")
 _NEVER = 2**62
 """Greater than every timestamp."""
 _BEGAN = (CallRow.sent_at, CallRow.received_at, CallRow.started_at)
@@ -77,7 +77,7 @@ class Calls(Repository):
         try:
             return self._find(id_or_prefix, Call.__struct_fields__)
         except StateDenied:
-            return self._find(id_or_prefix, _LISTED_FIELDS)
+            return self._find(id_or_prefix, LISTED_FIELDS)
 
     @reading
     def _find(self, id_or_prefix: str, names: tuple[str, ...]) -> Call:
@@ -107,10 +107,10 @@ class Calls(Repository):
         If `most` limits the count, a result of `most` + 1 means that there are more.
         """
         where = conditions_of(self.database, filter)
-        query = CallRow.select(*columns(CallRow, _LISTED_FIELDS)).where(*where)
+        query = CallRow.select(*columns(CallRow, LISTED_FIELDS)).where(*where)
         query = query.order_by(*_order(filter))
         page = self.database.rows(query.limit(filter.limit).offset(filter.offset))
-        return [_call(row) for row in page], self._count_calls(where, filter.most)
+        return [listed_call(row) for row in page], self._count_calls(where, filter.most)
 
     @reading
     def page_after(
@@ -127,11 +127,11 @@ class Calls(Repository):
         where = [*conditions_of(self.database, filter)]
         if cursor:
             where += _after_cursor(filter, cursor)
-        query = CallRow.select(*columns(CallRow, _LISTED_FIELDS), CallRow.at, CallRow.seq).where(
+        query = CallRow.select(*columns(CallRow, LISTED_FIELDS), CallRow.at, CallRow.seq).where(
             *where
         )
         rows = self.database.rows(query.order_by(*_order(filter)).limit(filter.limit))
-        calls = [_call(row[:-2]) for row in rows]
+        calls = [listed_call(row[:-2]) for row in rows]
         if len(rows) < filter.limit:
             return calls, None
         column, _ = _sort_column(filter)
@@ -256,7 +256,11 @@ class Calls(Repository):
     @reading
     def find(self, ids: Sequence[str]) -> list[Call]:
         """Return those of these calls that are recorded."""
-        return [call for chunk in chunks(ids) for call in self._list_calls(CallRow.id.in_(chunk))]
+        return [
+            call
+            for chunk in chunks(ids)
+            for call in list_calls(self.database, CallRow.id.in_(chunk))
+        ]
 
     @reading
     def find_steps(self, calls: Sequence[Call]) -> list[Call]:
@@ -279,7 +283,7 @@ class Calls(Repository):
         repeats: list[Call] = []
         for chunk in chunks(ids):
             is_repeat = among(self.database, CallRow.replays, chunk)
-            repeats += self._list_calls(SQL("replays <> ''"), is_repeat)
+            repeats += list_calls(self.database, SQL("replays <> ''"), is_repeat)
         return repeats
 
     @reading
@@ -319,25 +323,27 @@ class Calls(Repository):
         first = CallRow.select(fn.MIN(CallRow.seq)).where(
             *conditions_of(self.database, call_filter)
         )
-        return self._list_calls(
-            CallRow.seq.in_(first.group_by(CallRow.network, CallRow.socket, *period))
+        return list_calls(
+            self.database, CallRow.seq.in_(first.group_by(CallRow.network, CallRow.socket, *period))
         )
 
     @reading
     def run(self, run_id: str) -> list[Call]:
         """Return the calls of a run, oldest first."""
-        return previous_release.present_calls(self._list_calls(CallRow.run_id == run_id))
+        return previous_release.present_calls(list_calls(self.database, CallRow.run_id == run_id))
 
     @reading
     def with_status(self, run_id: str, statuses: Sequence[CallStatus]) -> list[Call]:
         """Return the calls of a run that have one of these statuses, oldest first."""
         call_filter = CallFilter(run_id=run_id, status=tuple(statuses), all_records=True)
-        return self._list_calls(*conditions_of(self.database, call_filter))
+        return list_calls(self.database, *conditions_of(self.database, call_filter))
 
     @reading
     def of_runs(self, run_ids: Sequence[str]) -> list[Call]:
         """Return the calls of some runs, oldest first."""
-        return previous_release.present_calls(self._list_calls(CallRow.run_id.in_(list(run_ids))))
+        return previous_release.present_calls(
+            list_calls(self.database, CallRow.run_id.in_(list(run_ids)))
+        )
 
     @reading
     def runs_of(self, ids: Sequence[str]) -> set[str]:
@@ -346,12 +352,6 @@ class Calls(Repository):
             select(self.database, [CallRow.run_id], CallRow.id.in_(chunk)) for chunk in chunks(ids)
         )
         return {run_id for rows in parts for (run_id,) in rows}
-
-    def _list_calls(self, *where: Any) -> list[Call]:
-        """Return calls without their printed output, oldest first."""
-        order = (CallRow.at, CallRow.seq)
-        rows = select(self.database, columns(CallRow, _LISTED_FIELDS), *where, order=order)
-        return [_call(row) for row in rows]
 
     def last_call(self, run_id: RunId) -> Call | None:
         """Return the call of a run that has ended last; a composition rather than its last step."""
@@ -367,9 +367,9 @@ class Calls(Repository):
     @reading
     def _last_call(self, condition: Any) -> Call | None:
         order = (CallRow.finished_at.is_null(), CallRow.finished_at.desc(), CallRow.at, CallRow.seq)
-        fields = columns(CallRow, _LISTED_FIELDS)
+        fields = columns(CallRow, LISTED_FIELDS)
         rows = select(self.database, fields, condition, NOT_RELAY, order=order, limit=1)
-        return _call(rows[0]) if rows else None
+        return listed_call(rows[0]) if rows else None
 
     def run_totals(self, ids: Sequence[str]) -> list[RunRow]:
         """Return the totals of these runs; unordered.
@@ -447,7 +447,7 @@ class Calls(Repository):
         return [
             call
             for chunk in chunks(ids)
-            for call in self._list_calls(CallRow.id.in_(chunk), has_ended)
+            for call in list_calls(self.database, CallRow.id.in_(chunk), has_ended)
         ]
 
     @reading
@@ -465,16 +465,16 @@ class Calls(Repository):
     def _with_results(self, *where: Any) -> list[tuple[Call, Result | None]]:
         """Return calls with their results, oldest first."""
         names = Result.__struct_fields__
-        call_width = len(_LISTED_FIELDS)
+        call_width = len(LISTED_FIELDS)
         query = (
-            CallRow.select(*columns(CallRow, _LISTED_FIELDS), *columns(ResultRow, names))
+            CallRow.select(*columns(CallRow, LISTED_FIELDS), *columns(ResultRow, names))
             .join(ResultRow, JOIN.LEFT_OUTER, on=(ResultRow.call_id == CallRow.id))
             .where(*where)
             .order_by(CallRow.at, CallRow.seq)
         )
         return [
             (
-                _call(row[:call_width]),
+                listed_call(row[:call_width]),
                 Result(**dict(zip(names, row[call_width:], strict=True))) if row[-1] else None,
             )
             for row in self.database.rows(query)
@@ -542,10 +542,6 @@ def _after_cursor(call_filter: CallFilter, cursor: PageCursor) -> list[Any]:
     if column is CallRow.at:  # the first condition is the one that the index serves
         return [column <= value if is_descending else column >= value, further | later]
     return [further | ((column == value) & later) | column.is_null()]
-
-
-def _call(row: tuple[Any, ...]) -> Call:
-    return Call(**dict(zip(_LISTED_FIELDS, row, strict=True)))
 
 
 def _first_calls(in_runs: Any) -> Any:

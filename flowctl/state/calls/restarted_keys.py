@@ -20,8 +20,7 @@ from flowctl.model.ids import CallId, RunId, alone
 from flowctl.planning import passed_tags
 from flowctl.planning.tagged_calls import has_several_values
 from flowctl.state.calls.call_ancestry import Ancestry
-from flowctl.state.calls.call_rows import lock_records
-from flowctl.state.calls.calls import Calls
+from flowctl.state.calls.call_rows import list_calls, lock_records
 from flowctl.state.calls.canvas_closing import Closing
 from flowctl.state.calls.canvas_rows import CANCELLED, CanvasRows, LockedCanvas
 from flowctl.state.calls.dropped import drop
@@ -30,6 +29,7 @@ from flowctl.state.calls.reused_keys import ReusedKeys, next_id
 from flowctl.state.calls.settlements import Repair, Settlement
 from flowctl.state.db.database import Repository, idempotent_writing, reading
 from flowctl.state.db.rows import bump_revision
+from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.records.tags import Tags
 
 
@@ -165,7 +165,9 @@ class RestartedKeys(Repository):
         """Return the tags that the steps of a run get from earlier steps."""
         if all(call_id in ("", run_id) for _, call_id in receivers):
             return []
-        return passed_tags.certain(passed_tags.passed(Calls(self.database).run(run_id), receivers))
+
+        run_calls = list_calls(self.database, CallRow.run_id == run_id)
+        return passed_tags.certain(passed_tags.passed(run_calls, receivers))
 
 
 def _settlements(
