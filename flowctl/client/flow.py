@@ -9,7 +9,6 @@ from functools import partial
 from types import MappingProxyType, TracebackType
 from typing import TYPE_CHECKING, Literal, Self
 
-from flowctl.base.clock import within
 from flowctl.base.config.cluster_use import note_use
 from flowctl.base.config.settings import load
 from flowctl.base.text.environments import in_environment
@@ -49,8 +48,6 @@ if TYPE_CHECKING:
     from flowctl.model.calls.waits import Wait
     from flowctl.model.listed_runs import ListedRun
     from flowctl.portable.tasks.runs import DeletedCalls
-    from flowctl.services.control import Control
-    from flowctl.services.networks.release_checks import Request
 
 
 class Flow:
@@ -255,7 +252,7 @@ class Flow:
         """Cancel the runs with these tags that have not ended, as `flowctl cancel --tag` does.
 
         Raises:
-            NotFound: no run has them, and no call waits whose tags are unknown.
+            NotFound: no run has them.
             Refused: all have ended; or a run also has other values of a tag, and neither
                 `only_tagged` nor `force` is set; or other steps would end with the tagged calls.
         """
@@ -362,7 +359,7 @@ class Flow:
                 `wait`, a processor cannot start; the commit is that of a late pipeline.
         """
         _require_cluster("Flow.apply")
-        from flowctl.services.networks import release_checks
+        from flowctl.services.networks import release_checks, unattended_releases
 
         control = self._session.control.with_comment(comment)
         database.require_own_schema(control)
@@ -373,37 +370,12 @@ class Flow:
         share = None if canary is None else str(canary)
         limit = timeout_seconds(decide_within)
         request = release_checks.Request(canary=share, within=limit, allow_older=allow_older)
+
         seconds = timeout_seconds(timeout)
-        return self._release(control, parsed_recipes, request, wait=wait, timeout=seconds)
-
-    def _release(
-        self,
-        control: Control,
-        parsed_recipes: list[recipe_reading.Recipe],
-        request: Request,
-        *,
-        wait: bool,
-        timeout: float,
-    ) -> bool:
-        _require_cluster("Flow.apply")
-        from flowctl.services.networks import release_checks
-        from flowctl.services.networks.checkouts import with_checkout
-
-        with within(timeout or None):
-            committed = [with_checkout(parsed) for parsed in parsed_recipes]
-            plans = release_checks.review(control, applying.plan(control, committed), request)
-            release_checks.refuse(plans)
-            for planned in plans:
-                _log_warnings(planned.warnings)
-
-            return applying.carry_out(
-                control,
-                plans,
-                wait=wait,
-                timeout=timeout,
-                plan_again=release_checks.replanner(control, committed, plans, request),
-                on_applied=self._on_applied,
-            )
+        callbacks = _log_warnings, self._on_applied
+        return unattended_releases.release(
+            control, parsed_recipes, request, *callbacks, wait=wait, timeout=seconds
+        )
 
     def find_rollout(self, name: str = "") -> rollout_handles.RolloutHandle:
         """Return the active or latest rollout of a canary, or one by its name.

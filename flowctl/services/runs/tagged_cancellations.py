@@ -9,7 +9,7 @@ rules.
 from __future__ import annotations
 
 import logging
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import suppress
 
 from msgspec import Struct
@@ -24,7 +24,7 @@ from flowctl.model.calls.cancellation_keys import Cancellable
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tag_requests import TagAction, TagRequest, check_selector
-from flowctl.model.calls.tags import Selector, Tag
+from flowctl.model.calls.tags import Selector
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning import tagged_calls
@@ -33,6 +33,7 @@ from flowctl.services.control import Control
 from flowctl.services.queues import backlog, stored_calls
 from flowctl.services.records import call_descent, call_selectors, send_warnings, tags
 from flowctl.services.runs import (
+    later_steps,
     queued_item_tags,
     removed_failures,
     run_cancellations,
@@ -56,14 +57,21 @@ class OpenRun(Struct, frozen=True, kw_only=True):
     id: RunId
     calls: Sequence[Call]
     tagged: frozenset[str] | None
-    """The calls that received the tags or have the key, with their descendants.
+    """The calls that received the tags or have the key, with their descendants and later steps.
 
     None if that is not recorded.
     """
     others: Sequence[str]
     """Other work that ends with the run, such as `order=11` if the selector is `order=12`."""
-    has_others_in_tagged: bool = False
-    """Whether some of that work follows from a tagged call, and so counts as tagged."""
+    other_receivers: frozenset[str]
+    """The calls that received other values of the tags."""
+    undecided_steps: frozenset[str]
+    """The open steps after tagged ones that do not count as tagged; see `later_steps.py`."""
+
+    @property
+    def has_others_in_tagged(self) -> bool:
+        """Whether a call with another value follows from a tagged one, and so counts as tagged."""
+        return not self.other_receivers.isdisjoint(self.tagged or ())
 
 
 def cancel(
@@ -76,12 +84,7 @@ def cancel(
         Refused: a run also contains other work, and neither option is set.
     """
     is_forced = force and not only_tagged
-    runs, warning = runs_to_request(control, selector)
-    if not runs:
-        cancel_unknown(control, selector, force=is_forced)
-        log.warning("%s", warning)
-        return []
-
+    runs = runs_to_request(control, selector)
     if (others := other_work(runs)) and not (only_tagged or force):
         remedy = "set `force` to cancel the whole runs"
         if can_spare(control, runs):
@@ -97,11 +100,6 @@ def cancel(
             requested = [cancellations.request_run(control, run.id) for run in runs]
     silent = cancellations.await_workers(control, requested)
     return run_cancellations.run_outcomes(control, requested, silent)
-
-
-def cancel_unknown(control: Control, selector: Selector, *, force: bool) -> None:
-    """Store a cancellation for the waiting calls whose tags are not on record yet."""
-    tag_requests.store(control, TagAction.CANCEL, selector, force=force, passes=1)
 
 
 def cancel_own_work(
@@ -120,6 +118,9 @@ def cancel_own_work(
         log.warning("%s", warning)
 
     spared = {} if force else _with_other_work(control, runs)
+    if not force and (warning := later_steps_warning(run for run in runs if run.id not in spared)):
+        log.warning("%s", warning)
+
     with tag_requests.stored(control, TagAction.CANCEL, selector, force=force, spared=spared):
         requested, refusals = _request_each(control, runs, spared, force=force)
         silent = cancellations.await_workers(control, requested) if requested else ()
@@ -151,6 +152,10 @@ def cancel_stored(
 
     for refusal in refusals:
         log.warning("a cancellation by tags is incomplete: %s", refusal.message)
+
+    continuing = [] if request.is_forced else [run for run in left if run.id not in to_spare]
+    if warning := later_steps_warning(continuing):
+        log.warning("a cancellation by tags is incomplete: %s", warning)
 
 
 def _with_other_work(control: Control, runs: Sequence[OpenRun]) -> dict[str, Refused]:
@@ -187,18 +192,19 @@ def _continuing(run: OpenRun, refusal: Refused) -> Refused:
     return Refused(f"run {run.id} continues: {reason}", remedy=refusal.remedy)
 
 
-def runs_to_request(control: Control, selector: Selector) -> tuple[list[OpenRun], str]:
-    """Return the `open_runs`, and the `unread_warning`; with that warning, there may be no run.
-
-    Otherwise raises as `open_runs` does.
-    """
+def runs_to_request(control: Control, selector: Selector) -> list[OpenRun]:
+    """Return the `open_runs`; if there is none, the error also names calls with unknown tags."""
     try:
-        runs = open_runs(control, selector)
-    except (NotFound, NothingToCancel):
-        if warning := unread_warning(control, selector, ()):
-            return [], warning
+        return open_runs(control, selector)
+    except (NotFound, NothingToCancel) as error:
+        if tasks := _tasks_with_unread_calls(control, selector, ()):
+            advice = (
+                f"waiting calls of {tasks} are not cancelled, because their tags are still unknown:"
+                " cancel again when a worker has received them, or use `App.cancel_runs`, which"
+                " also applies to such calls"
+            )
+            error.remedy = "; ".join(filter(None, [error.remedy, advice]))
         raise
-    return runs, unread_warning(control, selector, runs)
 
 
 def _in_time(control: Control, outcomes: Sequence[Cancelled]) -> list[Cancelled]:
@@ -261,16 +267,14 @@ def refuse_tagged(control: Control, runs: Sequence[OpenRun]) -> None:
 
 
 def _effect_on_steps(control: Control, run: OpenRun, tagged: frozenset[str]) -> str:
-    other_tags = set(run.others)
-    receivers = control.store.tags.receivers(run.id)
-    of_others = {id_ for tag, id_ in receivers if f"{tag.name}={tag.value}" in other_tags}
-
     try:
-        ended = sibling_steps.ended_with(control, run.calls, tagged, of_others)
+        layout = sibling_steps.read_layout(control, run.calls, tagged)
     except StateDenied:
         pointers = (read_pointer(call.canvas) for call in run.calls if call.id in tagged)
         is_step = any(pointer and pointer.canvas not in tagged for pointer in pointers)
         return "this account may not read which other steps would end with it" if is_step else ""
+
+    ended = layout.ended_with(tagged, run.other_receivers)
     return f"{plural(len(ended), 'other step')} would end with it" if ended else ""
 
 
@@ -325,6 +329,15 @@ def _without_ended(control: Control, run_ids: Sequence[RunId]) -> list[RunId]:
 
 def unread_warning(control: Control, selector: Selector, runs: Sequence[OpenRun]) -> str:
     """Return a warning of waiting calls whose inputs may have the tags; empty if none waits."""
+    if tasks := _tasks_with_unread_calls(control, selector, runs):
+        return (
+            f"waiting calls of {tasks} whose tags are still unknown are cancelled when a "
+            "worker receives them; a step of a composition may start first"
+        )
+    return ""
+
+
+def _tasks_with_unread_calls(control: Control, selector: Selector, runs: Sequence[OpenRun]) -> str:
     tagging = queued_item_tags.tagging_sockets(control, selector)
     sockets = {socket.queue: socket.name for socket in tagging}
     with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
@@ -335,11 +348,7 @@ def unread_warning(control: Control, selector: Selector, runs: Sequence[OpenRun]
         if any(ready.values()) and sum(ready.values()) > _count_known(control, runs, sockets):
             unread |= {queue for queue, count in ready.items() if count}
         if unread:
-            tasks = first_of(sorted(sockets[queue] for queue in unread))
-            return (
-                f"waiting calls of {tasks} whose tags are still unknown are cancelled when a "
-                "worker receives them; a step of a composition may start first"
-            )
+            return first_of(sorted(sockets[queue] for queue in unread))
     return ""
 
 
@@ -363,7 +372,8 @@ def _combined(first: OpenRun, second: OpenRun) -> OpenRun:
         calls=first.calls,
         tagged=tagged,
         others=[*first.others, *second.others],
-        has_others_in_tagged=first.has_others_in_tagged or second.has_others_in_tagged,
+        other_receivers=first.other_receivers | second.other_receivers,
+        undecided_steps=first.undecided_steps | second.undecided_steps,
     )
 
 
@@ -386,15 +396,19 @@ def _open_runs_from(
     }
     if not open_calls:
         return []
+
     receivers = [row for id_ in runs for row in control.store.tags.receivers(id_)]
     with_key = {run_id, *(call.id for call in traced)} & set[str]().union(*keyed_calls.values())
+    keyed_in_run = {term: with_key & ids for term, ids in keyed_calls.items()}
+    tagged = call_descent.find_tagged(control, traced, receivers, keyed_in_run)
+
+    later = later_steps.LaterSteps()
+    if tagged is not None and run_id not in tagged:
+        later = later_steps.find(control, traced, receivers, keyed_in_run, tagged)
+        tagged |= later.own
+
     others = tagged_calls.other_tags({tag for tag, _ in receivers}, tuple(keyed_calls))
-    tagged = find_tagged(
-        control, traced, receivers, {term: with_key & ids for term, ids in keyed_calls.items()}
-    )
-    is_mixed = any(
-        id_ in (tagged or ()) and f"{tag.name}={tag.value}" in others for tag, id_ in receivers
-    )
+    other_receivers = tagged_calls.other_receivers(receivers, tuple(keyed_calls))
     if with_key:
         others += tagged_calls.other_keys(traced, tagged or with_key)
     for id_ in sorted(open_calls.keys() - matching):
@@ -402,36 +416,25 @@ def _open_runs_from(
         others += tagged_calls.other_calls(open_calls[id_], sent, tagged or ())
     return [
         OpenRun(
-            id=id_, calls=run_calls, tagged=tagged, others=others, has_others_in_tagged=is_mixed
+            id=id_,
+            calls=run_calls,
+            tagged=tagged,
+            others=others,
+            other_receivers=other_receivers,
+            undecided_steps=later.undecided,
         )
         for id_, run_calls in open_calls.items()
     ]
 
 
-def find_tagged(
-    control: Control,
-    traced: Sequence[Call],
-    receivers: Sequence[tuple[Tag, str]],
-    keyed_calls: dict[str, set[str]],
-) -> frozenset[str] | None:
-    """Return the calls that match each term, themselves or by an ancestor.
-
-    Returns None if that is not recorded.
-    """
-    traffic = control.store.traffic
-    successors = tagged_calls.later_calls(call_descent.links(control, traced))
-    recorded = {call.id for call in traced}
-    by_term = []
-    for term, with_key in keyed_calls.items():
-        ids = [CallId(id_) for tag, id_ in receivers if tagged_calls.matches(tag, term)]
-        # An earlier release recorded tags without the call that received them.
-        if "" in ids:
-            return None
-        # A function gives its tag to the first ID of a key, which may have been used again.
-        latest = traffic.keys.present(traced[0].network, ids).values() if traced else ids
-        receiving = ({*ids} & {*latest}) | ({*ids, *latest} & recorded)
-        by_term.append(tagged_calls.reachable({*receiving, *with_key}, successors))
-    return frozenset(set.intersection(*by_term))
+def later_steps_warning(runs: Iterable[OpenRun]) -> str:
+    """Return a warning of the `undecided_steps`, which a cancellation of tagged calls leaves."""
+    if not (ids := [run.id for run in runs if run.undecided_steps]):
+        return ""
+    return (
+        f"steps after a tagged one continue in {plural(len(ids), 'run')}, because they may also "
+        f"serve other work: {first_of(ids)}; to end them, cancel the whole run"
+    )
 
 
 def request_tagged(control: Control, runs: Sequence[OpenRun]) -> list[Cancelled]:
@@ -445,8 +448,12 @@ def request_tagged(control: Control, runs: Sequence[OpenRun]) -> list[Cancelled]
     refuse_tagged(control, runs)
     requested = [_request_tagged_of(control, run, runs) for run in runs]
     effective = [outcome for outcome in requested if _has_effect(outcome)]
+
+    warning = later_steps_warning(runs)
     if not effective:
-        raise Refused("nothing to cancel: the calls with this tag ended already")
+        raise Refused("nothing to cancel: the calls with this tag ended already", remedy=warning)
+    if warning:
+        send_warnings.warn(warning)
     return effective
 
 
