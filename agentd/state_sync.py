@@ -24,6 +24,7 @@ from agentd.containers.engine import engine_name, find_engine
 from agentd.execution.os_user import task_users
 from agentd.host import processes, resources
 from agentd.host.host_extensions import with_facts
+from agentd.host.host_load import HostLoad
 from agentd.lookout import Lookout
 from agentd.machine.daemon_actions import (
     DeleteWorker,
@@ -43,7 +44,7 @@ from flowctl.errors import (
     StateUnavailable,
 )
 from flowctl.model.cluster.extensions import HostExtension
-from flowctl.model.cluster.fleet import AGENT_LEVEL, Agent, Resources
+from flowctl.model.cluster.fleet import AGENT_LEVEL, Agent, CallReport, Resources
 from flowctl.model.cluster.reports import AgentBeat, WorkerBeat
 from flowctl.model.cluster.requests import FOR_AGENTS, Request, RequestKind
 from flowctl.model.states import AgentStatus, Desired
@@ -97,9 +98,9 @@ class StateSync(threading.Thread):
         self._measure_host = measure_host
         self._extensions = extensions
         self._set_requests = set_requests
-        self._meter = resources.UsageMeter()
-        self._measured: dict[str, tuple[float, int]] = {}
-        """The last CPU percentage and memory of each worker."""
+        self._meters: dict[str, resources.UsageMeter] = {}
+        """By the name of the worker."""
+        self._load = HostLoad()
         self._updates: dict[tuple[object, ...], Update] = {}
         self._lock = threading.Lock()
         self._wake = threading.Event()
@@ -221,7 +222,10 @@ class StateSync(threading.Thread):
                 self._delete_worker(control, name)
 
     def _write_heartbeat(self, control: Control, update: ReportAgent) -> None:
-        measured = self._measure_host(self._folder)
+        usages = [meter.last for meter in self._meters.values()]
+        host = self._measure_host(self._folder)
+        measured = self._load.add_to(host, usages, self._clock.monotonic())
+
         offset = round(host_offset(control.clock))
         extensions = self._extensions()
         copies = measured.written_copies
@@ -246,15 +250,35 @@ class StateSync(threading.Thread):
             self._assignments_read_at = 0.0
 
     def _with_usage(self, update: ReportWorker) -> WorkerBeat:
-        name = update.beat.name
-        if update.measure or name not in self._measured:
-            self._measured[name] = self._meter.measure(name, update.pids, update.starting)
-        cpu, memory = self._measured[name]
-        return msgspec.structs.replace(update.beat, cpu_percent=cpu, memory=memory)
+        beat = update.beat
+        is_new = beat.name not in self._meters
+        if is_new:
+            self._meters[beat.name] = resources.UsageMeter()
+
+        # A worker without a process may not be reported again for minutes.
+        meter = self._meters[beat.name]
+        if update.measure or is_new or not update.pids:
+            meter.measure(update.pids, update.starting)
+
+        usage = meter.last
+        report = beat.call_report and self._with_task_memory(beat.call_report, usage)
+        return msgspec.structs.replace(
+            beat, cpu_percent=usage.cpu_percent, memory=usage.memory, call_report=report
+        )
+
+    def _with_task_memory(self, report: CallReport, usage: resources.WorkerUsage) -> CallReport:
+        # Only during a shortage: the scheduler plans again after each change of a report.
+        tasks = report.running_tasks if self._load.is_short_of_memory else ()
+        measured = tuple(
+            msgspec.structs.replace(
+                task, memory=sum(usage.memory_by_pid.get(pid, 0) for pid in task.pids)
+            )
+            for task in tasks
+        )
+        return msgspec.structs.replace(report, running_tasks=measured)
 
     def _delete_worker(self, control: Control, name: str) -> None:
-        self._meter.forget(name)
-        self._measured.pop(name, None)
+        self._meters.pop(name, None)
         control.store.fleet.forget_worker(name)
 
     def _read_assignments(self, control: Control) -> None:

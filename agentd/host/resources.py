@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 import psutil
 
 from agentd.containers.engine import engine_name, find_engine, forbidden_engine
 from agentd.host.lasting_folders import networks_with_files
+from agentd.host.process_memory import FamilyMeter
 from agentd.host.written_copies import NOT_SEARCHED, Search
 from flowctl.base.clock import SystemClock
 from flowctl.base.daemons import systemd
@@ -63,42 +65,62 @@ def measure_host(
     )
 
 
+class WorkerUsage(NamedTuple):
+    """What a worker and its executors use."""
+
+    cpu_percent: float
+    """100 is one core."""
+    memory: int
+    executor_memory: int
+    """`memory` without that of the worker's own process; fork servers count."""
+    memory_by_pid: Mapping[int, int]
+    """The memory of each executor with its descendants."""
+
+
 class UsageMeter:
-    """Measures groups of processes; CPU usage is the difference between two calls."""
+    """Measures a worker and its executors; CPU usage is the difference between two calls."""
 
     def __init__(self) -> None:
         self._clock = SystemClock()
-        self._known: dict[str, tuple[float, dict[int, float]]] = {}
-        """The time of the last call for each group, and the CPU seconds of its processes then."""
+        self._memory = FamilyMeter()
+        self._measured_at: float | None = None
+        self._seconds: dict[int, float] = {}
+        """The CPU seconds of each process at that time."""
+        self.last = WorkerUsage(0.0, 0, 0, {})
 
-    def measure(
-        self, group: str, pids: Sequence[int], starting: Collection[int] = ()
-    ) -> tuple[float, int]:
-        """Return CPU percent (100 is one core) since the last call, and resident bytes, summed.
+    def measure(self, pids: Sequence[int], starting: Collection[int] = ()) -> WorkerUsage:
+        """Return the usage of processes, of which the first is the worker.
 
-        The first process is the worker. The CPU time of the others includes that of their
-        descendants, and counts once they are not `starting`: imports are no reason to add
-        executors.
+        The CPU time of the others includes that of their descendants, and counts once they are not
+        `starting`: imports are no reason to add executors.
         """
         now = self._clock.monotonic()
-        seconds = dict[int, float]()
-        memory = 0
-        for pid in pids:
-            with contextlib.suppress(psutil.Error):
-                process = psutil.Process(pid)
-                memory += process.memory_info().rss
-                if pid not in starting:
-                    is_worker = pid == pids[0]
-                    # User and system time only: the children of the worker are the other pids.
-                    seconds[pid] = sum(process.cpu_times()[:2]) if is_worker else _cpu_seconds(pid)
-        then, before = self._known.get(group, (now, {}))
-        self._known[group] = now, seconds
-        used = sum(max(0.0, seconds[pid] - before[pid]) for pid in seconds.keys() & before.keys())
-        return round(100 * used / (now - then), 1) if now > then else 0.0, memory
+        cpu_percent = self._measure_cpu(pids, starting, now)
 
-    def forget(self, group: str) -> None:
-        """Drop the state of a group that has ended."""
-        self._known.pop(group, None)
+        by_pid = self._memory.measure(pids, now)
+        memory = sum(by_pid.values())
+        own_memory = self._memory.of_process(pids[0]) if pids else 0
+
+        self.last = WorkerUsage(cpu_percent, memory, memory - own_memory, by_pid)
+        return self.last
+
+    def _measure_cpu(self, pids: Sequence[int], starting: Collection[int], now: float) -> float:
+        seconds = dict[int, float]()
+        for pid in pids:
+            if pid in starting:
+                continue
+            with contextlib.suppress(psutil.Error):
+                times = psutil.Process(pid).cpu_times()
+                # User and system time only: the children of the worker are the other pids.
+                seconds[pid] = sum(times[:2]) if pid == pids[0] else _cpu_seconds(pid)
+
+        before = self._seconds
+        elapsed = 0.0 if self._measured_at is None else now - self._measured_at
+        self._seconds = seconds
+        self._measured_at = now
+
+        used = sum(max(0.0, seconds[pid] - before[pid]) for pid in seconds.keys() & before.keys())
+        return round(100 * used / elapsed, 1) if elapsed > 0 else 0.0
 
 
 def _cpu_seconds(pid: int) -> float:

@@ -18,10 +18,11 @@ from agentd.execution.identity import Identity
 from agentd.machine.inputs import WorkerReport
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.status_file import notify_agent
+from agentd.worker.executors.executor import Executor
 from agentd.worker.executors.pool import Pool
 from agentd.worker.executors.process import Phase
 from flowctl.base.system.files import write_atomically
-from flowctl.model.addresses import QueueName
+from flowctl.model.addresses import QueueName, SocketName
 from flowctl.model.cluster.fleet import (
     BLOCKED_LOOP,
     LONG_CALL,
@@ -29,6 +30,7 @@ from flowctl.model.cluster.fleet import (
     ForkReport,
     LongCall,
     QueueWait,
+    RunningTask,
 )
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
@@ -65,6 +67,7 @@ class WorkerSnapshot:
     memory_repeats: int = 0
     forks: ForkReport | None = None
     first_call_bytes: int = 0
+    running_tasks: tuple[RunningTask, ...] = ()
 
 
 def snapshot(
@@ -95,6 +98,7 @@ def snapshot(
         memory_repeats=sum(side.count_memory_repeats(now) for side in pools),
         forks=pool.forks.report(pool.size),
         first_call_bytes=max(side.first_call_bytes(now) for side in pools),
+        running_tasks=_running_tasks(executors),
         is_assigned=assignment is not None,
         generation=assignment.processor.generation if assignment else 0,
         restarts=assignment.processor.restarts if assignment else 0,
@@ -108,6 +112,16 @@ def _blocking_line(pool: Pool, now: float) -> str:
         if now < executor.process.blocked_until:
             return executor.process.blocked_at
     return ""
+
+
+def _running_tasks(executors: Iterable[Executor]) -> tuple[RunningTask, ...]:
+    """Return the executors by the socket that they run; one that runs several counts for none."""
+    pids: dict[SocketName, list[int]] = {}
+    for executor in executors:
+        sockets = {call.route.socket.name for call in executor.running_calls()}
+        if len(sockets) == 1:
+            pids.setdefault(sockets.pop(), []).append(executor.process.pid)
+    return tuple(RunningTask(socket=socket, pids=tuple(pids[socket])) for socket in sorted(pids))
 
 
 def _long_calls(running: Iterable[ActiveCall], now: float) -> tuple[LongCall, ...]:
@@ -240,6 +254,7 @@ class StatusReporter:
                     memory_repeats=current.memory_repeats,
                     forks=current.forks,
                     first_call_bytes=current.first_call_bytes,
+                    running_tasks=current.running_tasks,
                 ),
             ),
         )

@@ -1,8 +1,7 @@
 """Memory usage of an executor and all its child processes.
 
-The kernel limits it where it lets the worker create control groups. Elsewhere the worker measures:
-counted are private memory and the proportional part of shared memory. Reserved address space and
-cached files do not count, since the kernel can reclaim them.
+The kernel limits it where it lets the worker create control groups. Elsewhere the worker measures;
+`agentd/host/process_memory.py` says what counts.
 """
 
 from __future__ import annotations
@@ -11,12 +10,12 @@ import logging
 import time
 from typing import Protocol
 
+from agentd.host.process_memory import tree_usage
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.executors.cgroups import limit_memory
 from agentd.worker.executors.outcomes import from_crash
 from flowctl.base.clock import Clock
-from flowctl.base.system import procfs
 from flowctl.base.text.formatting import size
 from flowctl.model.calls.messages import Failure
 
@@ -120,17 +119,3 @@ class MemoryMonitor:
                 log.warning("call %s is killed and repeated: %s", call.message.id, message)
                 self.repeated_calls = 1
         return outcome
-
-
-def tree_usage(pid: int, limit: int) -> int:
-    """Return the bytes used by a process and its descendants.
-
-    Up to `limit`, shared pages may count for each of them, since the exact share is slow to read.
-    """
-    family = [pid]
-    for member in family:  # grows during the iteration
-        family += procfs.children(member)
-    used = sum(map(procfs.memory, family))
-    if used > limit:
-        used = sum(procfs.memory(member, is_proportional=True) for member in family) or used
-    return used

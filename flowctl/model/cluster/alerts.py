@@ -27,6 +27,7 @@ METRICS: dict[str, dict[str, str]] = {
     "agent": {
         "cpu": "percent",
         "memory": "percent",
+        "offered_memory": "percent",
         "disk": "percent",
         "disk_free": "bytes",
         "silent": "seconds without a heartbeat, once the agent is suspect",

@@ -58,7 +58,12 @@ class Resources(Struct, frozen=True, kw_only=True):
     offer: Offer = Offer()
     """What the agent of the host offers for reservations."""
     memory_used: int = 0
-    """The memory of the agent's executors and their child processes."""
+    """The memory of the agent's executors and their child processes, without short bursts."""
+    cores_used: float = 0.0
+    """CPU seconds per second of its workers and executors, without short bursts."""
+    usable_cores: float = 0.0
+    """The cores that the affinity and the quota of the agent allow; 0 if it does not report them.
+    """
     clock_offset: int = 0
     """Seconds by which its clock is ahead of the database's; 0 if it is about right."""
     extensions: tuple[HostExtension, ...] = ()
@@ -183,6 +188,15 @@ class ForkReport(Struct, frozen=True, kw_only=True):
     """CPU time of each deploy."""
 
 
+class RunningTask(Struct, frozen=True, kw_only=True):
+    """The executors of a worker that run only calls of one socket now."""
+
+    socket: SocketName
+    pids: tuple[int, ...]
+    memory: int = 0
+    """Their memory with that of their child processes, which the agent adds."""
+
+
 class CallReport(Struct, frozen=True, kw_only=True):
     """What shows whether the calls of a worker move."""
 
@@ -199,6 +213,8 @@ class CallReport(Struct, frozen=True, kw_only=True):
     forks: ForkReport | None = None
     first_call_bytes: int = 0
     """The memory of an executor after one call, if `replace_after` keeps replacing them for it."""
+    running_tasks: tuple[RunningTask, ...] = ()
+    """The agent stores them only while its executors use more memory than it offers."""
 
 
 class Worker(Record, frozen=True, kw_only=True):
@@ -219,7 +235,7 @@ class Worker(Record, frozen=True, kw_only=True):
     restarts: int
     cpu_percent: float
     memory: int
-    """Resident memory of the worker and its executors."""
+    """The memory of the worker, its executors and their child processes."""
     commit: str
     """The git commit of the code and the digest of its container image, as far as it has them."""
     reason: str

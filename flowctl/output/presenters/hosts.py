@@ -29,7 +29,7 @@ def _list_agents(control: Control, _selection: Selection) -> Table:
 
 def _describe_agent(control: Control, name: str) -> Sheet:
     from flowctl.output.render.cluster.health import with_findings
-    from flowctl.planning import findings
+    from flowctl.planning import findings, load_findings
 
     agent = fleet.observed_agent(control, name)
     now = control.clock.now()
@@ -37,7 +37,8 @@ def _describe_agent(control: Control, name: str) -> Sheet:
     workers = fleet.with_releases(control, workers)
     unreserved = reserved.unreserved_offers(control, [agent])
     sheet = fleet_views.agent_sheet(agent, deployments, workers, now, unreserved)
-    return with_findings(sheet, findings.of_agent(agent, workers, fleet.hosts(control)))
+    faults = findings.of_agent(agent, workers, fleet.hosts(control))
+    return with_findings(sheet, [*faults, *load_findings.exceeded_memory(agent, workers)])
 
 
 def _list_schedulers(control: Control, _selection: Selection) -> Table:

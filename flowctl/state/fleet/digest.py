@@ -47,6 +47,7 @@ def _without_measurements(agent: Agent) -> tuple[object, ...]:
         load=0.0,
         memory_available=0,
         memory_used=0,
+        cores_used=0.0,
         disk_free=0,
         clock_offset=0,
     )

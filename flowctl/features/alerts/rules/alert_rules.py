@@ -66,6 +66,7 @@ DEFAULTS = (
     Rule(name=STRANDED_MESSAGES, kind="processor", metric="stranded_messages", above=0, quiet=0),
     Rule(name="host-cpu", kind="agent", metric="cpu", above=95, hold=300),
     Rule(name="host-memory", kind="agent", metric="memory", above=95, hold=60),
+    Rule(name="host-memory-exceeded", kind="agent", metric="offered_memory", above=100, hold=60),
     Rule(name="host-disk", kind="agent", metric="disk", above=95, hold=60, severity="critical"),
     # RabbitMQ, as `host install` sets it up, accepts no messages below 500 MB.
     Rule(name="host-disk-low", kind="agent", metric="disk_free", below=2**30, severity="critical"),
@@ -219,6 +220,7 @@ MEASUREMENTS = {
     "full_in": "{1} will be full in {0}",
     "cpu": "{1} uses {0} of its CPU",
     "memory": "{1} uses {0} of its memory",
+    "offered_memory": "the executors of {1} use {0} of the memory that it offers",
     "disk": "{1} uses {0} of its disk",
     "disk_free": "{1} has {0} of free disk space",
     "late": "the schedule of {1} is {0} late",
@@ -228,6 +230,7 @@ MEASUREMENTS = {
 CHECKED_RULES = frozenset(
     {"dead-letters", "no-worker", "failing", "host-silent", "broker-blocked", "canary-undecided"}
     | {"host-unhealthy", "extension-faulty", "failed-runs", "backup-old", "attempts-failing"}
+    | {"host-memory-exceeded"}
 )
 """The default rules whose conditions `flowctl status` checks itself, without a delay."""
 MEMBER_RULES = frozenset({SERVER_MISSING, "standby-lagging", "standby-asynchronous"})

@@ -428,6 +428,11 @@ def agent_readings(agents: Iterable[Agent], now: datetime) -> Readings:
         values = agent_values(agent)
         for metric in ("cpu", "memory", "disk"):
             readings["agent", "", agent.name, metric] = None if silent else values[metric]
+
+        offered = agent.resources.offer.memory
+        percent = 100 * agent.resources.memory_used / offered if offered else 0.0
+        readings["agent", "", agent.name, "offered_memory"] = None if silent else percent
+
         is_measured = not silent and agent.resources.disk_total
         free = float(agent.resources.disk_free) if is_measured else None
         readings["agent", "", agent.name, "disk_free"] = free

@@ -65,7 +65,7 @@ from flowctl.model.networks.schedule import Catchup, Overlap
 from flowctl.model.networks.webhooks import REFUSED
 from flowctl.model.states import DeploymentStatus
 from flowctl.model.summaries import QueueRow
-from flowctl.planning import findings, liveness, rollout_reports, socket_state
+from flowctl.planning import findings, liveness, load_findings, rollout_reports, socket_state
 from flowctl.services.access import accounts
 from flowctl.services.calls import remedies, run_states, unhandled_failures
 from flowctl.services.cluster import extensions, fleet, health, obstacles
@@ -189,6 +189,17 @@ def _daemons(observation: Observation) -> Iterator[Finding]:
             hosts = fleet.hosts(observation.control)
     for agent in observation.agents:
         yield from findings.of_agent(agent, observation.workers, hosts)
+
+
+def _loads(observation: Observation) -> Iterator[Finding]:
+    # Also the workers of other networks, which may be the cause.
+    read_workers = observation.control.store.fleet.workers
+    for agent in filter(load_findings.is_short_of_memory, observation.agents):
+        yield from load_findings.exceeded_memory(agent, read_workers(agent=agent.name))
+
+    saturated, idle = load_findings.find_saturated(observation.agents)
+    for agent in saturated:
+        yield load_findings.saturation(agent, read_workers(agent=agent.name), idle)
 
 
 def _hosts(observation: Observation) -> Iterator[Finding]:
@@ -592,6 +603,7 @@ CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (
     _removals,
     _members,
     _daemons,
+    _loads,
     _hosts,
     _backups,
     _extensions,
