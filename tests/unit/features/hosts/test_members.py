@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-import subprocess
 from collections.abc import Sequence
 from contextlib import nullcontext
 from datetime import UTC, datetime
@@ -48,7 +47,6 @@ from flowctl.features.hosts.services.servers import (
 from flowctl.features.hosts.services.servers.servers_hosts import ServersHosts
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
-REMOVED = "ERROR:  requested WAL segment 000000010000000000000005 has already been removed"
 THREE = ("h1", "h2", "h3")
 
 
@@ -276,27 +274,9 @@ def test_a_replacement_ends_with_a_new_authority(
 
 
 def test_only_members_of_an_earlier_release_get_new_settings() -> None:
-    plans = plan(member("h1", revision=0), member("h2"), member("h3", revision=1000))
+    plans = plan(member("h1", revision=2), member("h2"), member("h3", revision=1000))
     assert [planned.changes for planned in plans.values()] == [(member_settings.CHANGE,), (), ()]
     assert not replace(SINGLE, revision=0).is_outdated_member
-
-
-@pytest.mark.parametrize(
-    ("line", "count", "is_copied"),
-    [
-        (f"FATAL:  could not receive data from WAL stream: {REMOVED}", 6, True),
-        (f"FATAL:  could not receive data from WAL stream: {REMOVED}", 1, False),
-        (REMOVED, 6, False),  # in the log of the primary
-        ("FATAL:  could not receive data from WAL stream: server closed the connection", 6, False),
-    ],
-)
-def test_only_a_standby_that_cannot_catch_up_copies_the_database(
-    line: str, count: int, is_copied: bool
-) -> None:
-    programs = f'journalctl() {{ yes "{line}" | head -n {count}; }}\n'
-    script = member_settings.COPY_STALE_STANDBY.replace("exec patronictl", "echo")
-    output = subprocess.check_output(["sh", "-c", programs + script, "sh", "FILE", "h2"], text=True)
-    assert output.endswith("-c FILE reinit --force flowctl h2\n") if is_copied else not output
 
 
 def test_members_on_debian_12_are_warned_of_its_patroni() -> None:

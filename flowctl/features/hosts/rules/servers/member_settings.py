@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 
-from flowctl.features.hosts.rules.servers.configuration import NAME
+from flowctl.features.hosts.rules.servers.configuration import NAME, POSTGRES_PORT
 
-REVISION = 2
+REVISION = 3
 """Increase it after a change of these settings; members with a lower one then get them."""
 CHANGE = (
     "update the settings of the member, without a restart: fail over during large writes, "
@@ -34,12 +34,34 @@ _HEADING = "# Written by `flowctl host install`, and again by `flowctl host upgr
 COPY_STALE_STANDBY = f"""{_HEADING}\
 # A standby whose next changes the primary has removed never catches up, and Patroni leaves it so.
 # Commits then stop as soon as the other standby does. Takes the settings of Patroni, and a name.
-# Postgres tries every five seconds; a single failure can occur during a failover.
-failure='could not receive data from WAL stream: ERROR: .* has already been removed'
-# After the clock was set back, old lines lie in the future, and must not count again and again.
-count=$(journalctl --quiet --unit patroni --since -30s --until now --output cat |
-    grep -c "$failure")
-[ "$count" -ge 4 ] || exit 0
+query() {{
+    timeout 20 runuser -u postgres -- psql --no-psqlrc --no-align --tuples-only --dbname "$1" \\
+        --command "$2"
+}}
+ask_here() {{ query port={POSTGRES_PORT} "$1" 2>/dev/null; }}
+ask_primary() {{ query "$primary dbname=postgres" "$1"; }}
+
+# Only a standby that has applied all that it has, and has just failed to get more, waits for this.
+position=$(ask_here "SELECT pg_last_wal_replay_lsn() FROM pg_stat_activity
+    WHERE backend_type = 'startup' AND wait_event = 'RecoveryRetrieveRetryInterval'")
+[ -n "$position" ] || exit 0
+primary=$(ask_here 'SHOW primary_conninfo')
+slot=$(ask_here 'SHOW primary_slot_name')
+[ -n "$primary" ] || exit 0
+
+# From Postgres 18 on, a lost slot serves no standby, not even a new copy. Patroni does not always
+# notice that a slot was dropped, so it is also created here.
+renewed=$(ask_primary "SELECT slot_name, pg_drop_replication_slot(slot_name),
+        pg_create_physical_replication_slot(slot_name, true)
+    FROM pg_replication_slots WHERE slot_name = '$slot' AND wal_status = 'lost' AND NOT active")
+[ -z "$renewed" ] || echo "<4>the replication slot of this standby was lost, and is created again"
+
+# A slot that Patroni has created again is not lost, but has no older changes either. The name of
+# a file begins with eight digits for the timeline. Patroni permits pg_ls_dir for pg_rewind.
+is_removed=$(ask_primary "SELECT '$position' < pg_current_wal_lsn() AND NOT EXISTS (
+    SELECT FROM pg_ls_dir('pg_wal', false, false) AS file
+    WHERE substr(file, 9) = substr(pg_walfile_name('$position'::pg_lsn + 1), 9))")
+[ "$is_removed" = t ] || exit 0
 echo "<4>this standby is too far behind, and copies the database again"
 exec patronictl -c "$1" reinit --force {NAME} "$2"
 """
@@ -91,7 +113,7 @@ Description=flowctl standby: copies a stale database again, and starts a waiting
 Type=oneshot
 ExecStart=/bin/sh {_BROKER_SCRIPT}
 ExecStart=/bin/sh {_SCRIPT} {patroni_file} {name}
-TimeoutStartSec=120
+TimeoutStartSec=180
 SyslogLevel=notice
 LogLevelMax=notice
 """,
@@ -101,7 +123,7 @@ Description=flowctl standby: while Patroni runs
 PartOf=patroni.service
 
 [Timer]
-# Longer than the time that the script looks back, or it would interrupt its own copy.
+# Longer than Patroni takes to stop Postgres for a copy, which the script would else begin again.
 OnActiveSec=40
 OnUnitInactiveSec=40
 AccuracySec=1
