@@ -80,6 +80,7 @@ class PostgresServer:
         careful: bool = False,
         parent: Path | None = None,
         primary: PostgresServer | None = None,
+        has_checksums: bool = False,
     ) -> None:
         self.folder = Path(tempfile.mkdtemp(prefix="flowctl-postgres-", dir=parent))
         self.options: dict[str, str] = {}
@@ -121,6 +122,7 @@ class PostgresServer:
             "UTF8",
             "-N",
             "--no-instructions",
+            *(["--data-checksums"] if has_checksums else []),
         )
 
     @property

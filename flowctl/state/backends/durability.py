@@ -1,4 +1,4 @@
-"""The settings of Postgres with which a crash or a failover loses commits."""
+"""The settings of Postgres with which a crash or a failover loses commits, and damaged pages."""
 
 from __future__ import annotations
 
@@ -10,6 +10,11 @@ from flowctl.state.db.database import Repository, reading
 _SETTINGS = """
 SELECT current_setting('synchronous_commit'), current_setting('synchronous_standby_names'),
     (SELECT count(*) FROM pg_stat_replication)
+"""
+# The row without a name is that of the catalogs that all databases share.
+_CHECKSUM_FAILURES = """
+SELECT coalesce(sum(checksum_failures), 0) FROM pg_stat_database
+WHERE datname = current_database() OR datname IS NULL
 """
 
 
@@ -31,3 +36,10 @@ class Durability(Repository):
         if not self.database.driver.shared:
             return None
         return CommitSettings(*self.database.execute(_SETTINGS).fetchone())
+
+    @reading
+    def checksum_failures(self) -> int:
+        """Return how often Postgres has read a damaged page; 0 without checksums, or for SQLite."""
+        if not self.database.driver.shared:
+            return 0
+        return int(self.database.execute(_CHECKSUM_FAILURES).fetchone()[0])

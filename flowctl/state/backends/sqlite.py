@@ -25,14 +25,22 @@ from flowctl.base.system import wakeup
 from flowctl.base.system.write_lock import Gate, check_sqlite
 from flowctl.errors import Conflict, FlowError, InvalidInput, Misconfigured, StateUnavailable
 from flowctl.model.ids import new_id
-from flowctl.state.db.drivers import DATABASE_TIMEOUT, Channel, Driver, DriverError, Kind, Mode
+from flowctl.state.db.drivers import (
+    DATABASE_TIMEOUT,
+    NOT_CHECKED,
+    Channel,
+    Driver,
+    DriverError,
+    Kind,
+    Mode,
+)
 
 _BLOCK = 100
 """Rows of one INSERT: to bind and start a statement for each row costs as much as to write it."""
 _MANY_LOOKS = 20
 _SIZE = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
-_SMALL_FILE = 32 * 1024**2
-"""Bytes that SQLite checks in about a tenth of a second. It cannot check a part of a table."""
+_SMALL_FILE = 512 * 1024**2
+"""Bytes that SQLite checks in about two seconds. It cannot check a part of a table."""
 _SYNCHRONOUS = {"off", "normal", "full", "extra"}
 
 
@@ -352,7 +360,7 @@ class SqliteDriver(Driver):
         name = f"SQLite {sqlite3.sqlite_version} at {self.path}"
         (size,) = cursor.execute(_SIZE).fetchone()
         if size > _SMALL_FILE and not is_thorough:
-            return f"{name}: reachable, too large to check for damage here (run flowctl db check)"
+            return f"{name}: {NOT_CHECKED}"
         (verdict,) = cursor.execute("PRAGMA quick_check(1)").fetchone()
         if verdict != "ok":
             problem = verdict.splitlines()[-1]

@@ -20,6 +20,8 @@ from flowctl.errors import FlowError, Refused
 
 DATABASE_TIMEOUT = 5.0
 """Seconds for which a unit of work is retried before the caller gets the error."""
+NOT_CHECKED = "reachable, too large to check for damage here"
+"""Ends the description of a database whose check would be slow."""
 
 
 class Mode(Enum):

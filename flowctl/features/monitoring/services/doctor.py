@@ -15,7 +15,7 @@ from typing import NamedTuple
 import flowctl
 from flowctl.base.config.addresses import nodes_of
 from flowctl.base.config.settings import redact
-from flowctl.base.text.formatting import first_of
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import BrokerUnavailable, Denied, FlowError, Unavailable
 from flowctl.features.alerts.rules import channel_findings
 from flowctl.features.alerts.services import stored_channels
@@ -38,6 +38,7 @@ from flowctl.services.daemons import distribution, local_daemons
 from flowctl.services.maintenance import missing_credentials
 from flowctl.services.queues import broker_policies, queues
 from flowctl.services.records import growth, retention
+from flowctl.state.db.drivers import NOT_CHECKED
 
 _LOW_DISK = 1024**3
 MOST_TRIED = 10
@@ -213,8 +214,23 @@ def _database(control: Control) -> Iterator[Finding]:
         text = f"schema {present}, this flowctl needs {required}"
         remedy = "flowctl db migrate" if present < required else "upgrade flowctl on this host"
         yield Finding("database", Severity.CRITICAL, text, remedy)
-    else:
-        yield _release("database", f"{control.store.check()}, schema {present}")
+        return
+
+    description = control.store.check()
+    failures = control.store.durability.checksum_failures()
+    if failures:
+        # Only a warning: the count stays after a repair.
+        text = f"Postgres has read a damaged page {plural(failures, 'time')}"
+        remedy = "see its log, and restore a backup; after a repair: SELECT pg_stat_reset()"
+        yield Finding("database", Severity.WARNING, text, remedy)
+
+    release = _release("database", f"{description}, schema {present}")
+    if release.severity is not Severity.OK:
+        yield release
+    elif description.endswith(NOT_CHECKED):
+        yield Finding("database", Severity.NOTICE, release.text, "flowctl db check reads all of it")
+    elif not failures:
+        yield release
 
 
 def _connections(control: Control) -> Iterator[Finding]:

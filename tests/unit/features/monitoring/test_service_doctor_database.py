@@ -40,7 +40,8 @@ def test_a_large_file_is_left_to_db_check(
 ) -> None:
     monkeypatch.setattr(sqlite, "_SMALL_FILE", 4096)
     (finding,) = (item for item in doctor.examine(damaged) if item.check == "database")
-    assert finding.grade == "ok"
-    assert "too large to check for damage here (run flowctl db check)" in finding.text
+    assert finding.grade == "warn"
+    assert "too large to check for damage here" in finding.text
+    assert "flowctl db check" in finding.remedy
     with pytest.raises(FlowError, match="is damaged: "):
         database.check(damaged)
