@@ -10,9 +10,11 @@ import pytest
 from msgspec import structs
 
 from flowctl.errors import Conflict, NotFound, Refused
+from flowctl.model.cluster.fleet import Resources
 from flowctl.model.cluster.placement import Create, Resize, Retire
 from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.networks.flow import AgentSpec, PlugSpec
+from flowctl.model.networks.reservations import Offer
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
 from flowctl.state.store import Store, open_store
 from tests.support.inbox import TIMEOUT
@@ -397,6 +399,15 @@ def test_snapshot_contains_the_whole_fleet(store: Store) -> None:
     assert [deployment.name for deployment in seen.deployments] == ["d1"]
     assert [worker.deployment for worker in seen.workers] == ["d1"]
     assert seen.strategies == {"shop": "EFFICIENT"}
+
+
+def test_the_digest_shows_a_shortage_of_memory_but_not_its_measurements(store: Store) -> None:
+    def digest_with(used: int) -> object:
+        resources = Resources(offer=Offer(memory=100), memory_used=used, cores_used=used / 100)
+        beat(store, "host", resources=resources)
+        return store.fleet.digest()[1]
+
+    assert digest_with(10) == digest_with(100) != digest_with(101) == digest_with(500)
 
 
 def test_the_digest_shows_reports_but_no_heartbeats(store: Store) -> None:

@@ -17,12 +17,11 @@ def test_the_host_is_measured(tmp_path: Path) -> None:
 
 def test_process_usage_is_summed_and_dead_processes_count_zero() -> None:
     meter = resources.UsageMeter()
-    meter.measure("w", [os.getpid()])
+    meter.measure([os.getpid()])
     enough = time.process_time() + 0.05  # the kernel reports CPU time in ticks of 10 ms
     while time.process_time() < enough:
         sum(range(10_000))
-    cpu, memory = meter.measure("w", [os.getpid(), 2**22 + 1])
-    assert cpu > 0.0
-    assert memory > 1 << 20
-    meter.forget("w")
-    assert meter.measure("w", []) == (0.0, 0)
+    usage = meter.measure([os.getpid(), 2**22 + 1])
+    assert usage.cpu_percent > 0.0
+    assert usage.memory > 1 << 20
+    assert meter.measure([]) == (0.0, 0, 0, {})

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from datetime import UTC, datetime
@@ -251,7 +252,7 @@ def test_report_does_not_delay_the_next_poll(bench: Bench) -> None:
 def test_each_report_type_is_stored_correctly(bench: Bench) -> None:
     bench.state_sync.send(ReportAgent(AgentStatus.RUNNING, "all well"))
     bench.state_sync.send(ReportDeployment(KEY, DeploymentStatus.ERROR, "why", 3))
-    bench.state_sync.send(ReportWorker(BEAT, (1,), measure=True))
+    bench.state_sync.send(ReportWorker(BEAT, (os.getpid(),), measure=True))
     bench.state_sync.send(FinishDeployment(KEY))
     bench.state_sync.send(DeleteWorker(BEAT.name))
     bench.turn()
@@ -272,12 +273,22 @@ def test_each_report_type_is_stored_correctly(bench: Bench) -> None:
 
 
 def test_worker_update_repeats_the_last_measurements(bench: Bench) -> None:
-    bench.state_sync.send(ReportWorker(BEAT, (1,), measure=True))
+    bench.state_sync.send(ReportWorker(BEAT, (os.getpid(),), measure=True))
     bench.turn()
-    bench.state_sync.send(ReportWorker(BEAT, (1,), measure=False))
+    bench.state_sync.send(ReportWorker(BEAT, (os.getpid(),), measure=False))
     bench.turn()
     (first,), (second,) = bench.store.calls_to("beat_workers")
     assert first.memory == second.memory > 0
+
+
+def test_a_worker_that_has_lost_its_process_uses_no_memory(bench: Bench) -> None:
+    bench.state_sync.send(ReportWorker(BEAT, (os.getpid(),), measure=True))
+    bench.turn()
+    bench.state_sync.send(ReportWorker(BEAT, (), measure=False))
+    bench.turn()
+
+    (first,), (second,) = bench.store.calls_to("beat_workers")
+    assert first.memory > second.memory == 0
 
 
 def report_workers(bench: Bench, *names: str) -> None:
