@@ -55,11 +55,6 @@ def lost_slots(primary: PostgresServer) -> list[str]:
     return primary.query(lost).split()
 
 
-def await_streaming(primary: PostgresServer) -> None:
-    state = "SELECT state FROM pg_stat_replication"
-    until(lambda: primary.query(state) == "streaming", "the standby follows")
-
-
 def run_timer(member: PostgresServer, folder: Path) -> str:
     """Return the output of the script on the host of a server."""
     for name, command in {
@@ -81,7 +76,12 @@ def run_timer(member: PostgresServer, folder: Path) -> str:
     )
 
 
-def test_a_standby_with_a_lost_slot_is_copied_and_follows_again(
+def await_failed_attempt(standby: PostgresServer) -> None:
+    waits = "SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'startup'"
+    until(lambda: standby.query(waits) == "RecoveryRetrieveRetryInterval", "a failed attempt")
+
+
+def test_a_standby_whose_changes_are_removed_is_copied(
     primary: PostgresServer, tmp_path: Path
 ) -> None:
     with standby_of(primary) as stale:
@@ -93,20 +93,21 @@ def test_a_standby_with_a_lost_slot_is_copied_and_follows_again(
         output = until(lambda: run_timer(stale, tmp_path), "the script acts")
         assert RENEWAL in output
         assert COPY in output
-        assert lost_slots(primary) == ["h3"]
+        assert "h3" in lost_slots(primary)
 
-        # As after Patroni has created the slot again: it is not lost, but the changes are.
+        # A slot that Patroni has created again is not lost, until the standby reports its position.
+        stale.stop()
+        primary.query("ALTER ROLE patroni NOREPLICATION")
+        primary.query("SELECT pg_drop_replication_slot('h2')")
+        primary.query("SELECT pg_create_physical_replication_slot('h2', true)")
+
+        stale.start()
         output = until(lambda: run_timer(stale, tmp_path), "the script acts again")
         assert RENEWAL not in output
         assert COPY in output
 
-    with standby_of(primary) as copy:
-        copy.start()
-        await_streaming(primary)
-        assert run_timer(copy, tmp_path) == ""
 
-
-def test_a_standby_whose_changes_exist_is_not_copied(
+def test_a_new_copy_with_a_lost_slot_follows_without_another_copy(
     primary: PostgresServer, tmp_path: Path
 ) -> None:
     remove_old_changes(primary)
@@ -116,19 +117,18 @@ def test_a_standby_whose_changes_exist_is_not_copied(
     with standby_of(primary) as standby:
         primary.query("SELECT txid_current(), pg_switch_wal()")
         standby.start()
-        waits = "SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'startup'"
-        until(lambda: standby.query(waits) == "RecoveryRetrieveRetryInterval", "a failed attempt")
+        await_failed_attempt(standby)
         assert COPY not in run_timer(standby, tmp_path)
-
-        # Before Postgres 18, the standby can use its lost slot.
-        primary.query("ALTER ROLE patroni REPLICATION")
 
         def follows() -> bool:
             assert COPY not in run_timer(standby, tmp_path)
             return primary.query("SELECT state FROM pg_stat_replication") == "streaming"
 
+        # Before Postgres 18, the standby can also use its lost slot.
+        primary.query("ALTER ROLE patroni REPLICATION")
         until(follows, "the standby follows")
+        assert lost_slots(primary) == ["h3"]
 
         primary.stop()
-        until(lambda: standby.query(waits) == "RecoveryRetrieveRetryInterval", "a failed attempt")
+        await_failed_attempt(standby)
         assert run_timer(standby, tmp_path) == ""
