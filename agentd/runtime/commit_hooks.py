@@ -6,12 +6,12 @@ for that.
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable
 from contextvars import ContextVar
 from functools import wraps
-from importlib.machinery import PathFinder
 from typing import Any
+
+from .import_hooks import after_import
 
 _MODULE = "django.db.backends.base.base"
 _MARK = "flowctl_marks_callbacks"
@@ -21,29 +21,7 @@ is_after_commit: ContextVar[bool] = ContextVar("flowctl_is_after_commit", defaul
 
 def follow_commit_hooks() -> None:
     """Set `is_after_commit` in all callbacks from now on, also if a task imports Django later."""
-    if _Finder not in sys.meta_path:
-        sys.meta_path.insert(0, _Finder)
-    if _MODULE in sys.modules:
-        _mark_callbacks(sys.modules[_MODULE])
-
-
-class _Finder:
-    """Changes the base class of Django's connections when it is imported."""
-
-    @staticmethod
-    def find_spec(name: str, path: Any = None, _target: Any = None) -> Any:
-        spec: Any = PathFinder.find_spec(name, path) if name == _MODULE else None
-        if spec is None:
-            return None
-        execute = spec.loader.exec_module
-
-        def execute_and_mark(module: Any) -> None:
-            execute(module)
-            if module.__name__ == _MODULE:  # the loader of an archive has other modules, too
-                _mark_callbacks(module)
-
-        spec.loader.exec_module = execute_and_mark
-        return spec
+    after_import(_MODULE, _mark_callbacks)
 
 
 def _mark_callbacks(module: Any) -> None:

@@ -29,8 +29,9 @@ from .orderly_exit import (
     limit_wait_for_threads,
 )
 from .outcome_frames import send_outcome
-from .process import activate_environment, die_with, lift, limit_resources, prepend
+from .process import TOKEN_VARIABLE, activate_environment, die_with, lift, limit_resources, prepend
 from .shared_import import run_beat_in_fork
+from .temporary_files import temporary_files
 from .values import Outcome, encode
 from .wire import BROKEN, COMMAND, CREDIT, READY, ROUTE, SETUP, SHORT_CALL, STOP, Wire
 
@@ -96,6 +97,7 @@ def answer(
     console.begin(call["id"])
     outcome: Outcome | dict[str, Any]
     started = time.perf_counter()
+    temporary_files.begin_call(started)
     try:
         try:
             interrupts.is_armed = True
@@ -110,6 +112,8 @@ def answer(
             release_locals(error)
     duration = time.perf_counter() - started
     console.end()
+    if interrupts.error is None:
+        temporary_files.end_call()
     if source.is_spent and isinstance(outcome, dict):
         outcome["exits"] = True
     send_outcome(wire, call, outcome, duration)
@@ -122,12 +126,7 @@ def serve(wire: Wire) -> int:
         return 0
     if run_beat_in_fork(frame[1], wire):
         return 1  # its status is unknown, and matters only after a crash
-    console = Console(wire, int(frame[1].get("output_cap") or _OUTPUT_CAP))
-    console.install()
-    interrupts.install(wire)
-    flush_files_at_exit()
-    lifetime.limit(**frame[1].get("replace_after", {}))
-    fork_server.prepare(frame[1], wire, console)
+    console = _prepare_process(frame[1], wire)
     try:
         source = open_source(frame[1])
         tasks = source.describe(frame[1].get("tasks") or ())
@@ -138,20 +137,45 @@ def serve(wire: Wire) -> int:
         console.capture.finish()
         wire.send(BROKEN, encode(failure_of(error)))
         return 3
+    if parent := frame[1].get("temporary"):
+        temporary_files.install(parent, os.environ[TOKEN_VARIABLE])
     console.capture.finish()
     wire.send(READY, encode(_ready_head(source, tasks)))
+    origins.follow_threads()
     if frame[1].get("calls", 1) > 1 and isinstance(source, Python):
         from .many_calls import ManyCalls  # asyncio takes time to load
 
         ManyCalls(wire, console, source, frame[1]["calls"]).serve()
     else:
-        origins.follow_threads()
         _run_calls(wire, console, source)
+    _prepare_exit(wire, source)
+    return 0
+
+
+def _prepare_exit(wire: Wire, source: Python | Command) -> None:
     wire.keep_open()
     source.stop()
+    if interrupts.error is None:
+        temporary_files.end_call()  # the files of the stop hooks stay
     # Threads of an interrupted call are part of it.
     limit_wait_for_threads(0.0 if interrupts.error else THREAD_SECONDS)
-    return 0
+
+
+def _prepare_process(setup: dict[str, Any], wire: Wire) -> Console:
+    """Install all that must precede the import of the user's code."""
+    console = Console(wire, int(setup.get("output_cap") or _OUTPUT_CAP))
+    console.install()
+    interrupts.install(wire)
+    flush_files_at_exit()
+    lifetime.limit(**setup.get("replace_after", {}))
+
+    if setup.get("calls", 1) > 1:
+        from .call_programs import follow_programs  # its imports take time
+
+        follow_programs()
+
+    fork_server.prepare(setup, wire, console)
+    return console
 
 
 def _ready_head(source: Python | Command, tasks: list[dict[str, Any]]) -> dict[str, Any]:

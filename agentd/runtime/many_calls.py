@@ -6,6 +6,9 @@ To interrupt a call, its coroutine is cancelled, or an exception is raised in it
 coroutine that blocks the loop cannot be cancelled, so `LoopWatch` has a signal raise the exception
 in it. If it still blocks other calls after the grace period, the process exits. A thread of
 `asyncio.to_thread` that still runs after its wait was cancelled is reported as abandoned.
+
+The programs of an interrupted call are killed. Its threads cannot be, and a library may share them
+with other calls; so a retry waits for their end, or for that of the process.
 """
 
 from __future__ import annotations
@@ -17,13 +20,15 @@ import signal
 import sys
 import threading
 import time
+from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import nullcontext, suppress
 from functools import partial
 from types import FrameType
 from typing import Any
 
-from . import greenlets
+from . import greenlets, origins
+from .call_programs import kill_programs
 from .call_threads import LoopThreads, Threads, frame_of, own_thread, raise_in
 from .console import Console
 from .event_loop import suspended_frames
@@ -35,9 +40,12 @@ from .loop_watch import LoopWatch, blocking_frame
 from .monitoring import OPENTELEMETRY, SENTRY, monitored
 from .outcome_frames import send_outcome
 from .process import allow_open_files
-from .running_call import RunningCall, current, own_call
+from .running_call import OWN_THREAD, RunningCall, current, own_call
 from .values import Outcome, encode
 from .wire import COMMAND, CREDIT, INTERRUPT, INTERRUPTED, STOP, Wire
+
+_CHECK_SECONDS = 0.02
+"""Interval in which an interrupted call looks for the end of its threads."""
 
 
 class ManyCalls:
@@ -79,7 +87,7 @@ class ManyCalls:
         if self._threads.are_greenlets:
             self._wire.wait_for_data = greenlets.wait_for_data
         for work in (self._read, self._watch.run):
-            threading.Thread(target=work, name="flowctl", daemon=True).start()
+            threading.Thread(target=work, name=OWN_THREAD, daemon=True).start()
         # All greenlets would see a running loop, which Django refuses.
         if self._threads.are_greenlets:
             self._needs_loop.wait()
@@ -116,6 +124,7 @@ class ManyCalls:
         self._calls[head["id"]] = call
         context = self._loaded.copy()
         context.run(current.set, call)
+        context.run(origins.of_context.set, call)
         self._watch.wake()
         if self._source.is_async(head):
             self._use_loop()
@@ -145,14 +154,40 @@ class ManyCalls:
             outcome = failure_of(error)
             release_locals(error)
             self._events.cancel_leftovers(call.task)
-        self._end_after_threads(call, outcome)
+        self._leave(call, outcome)
 
-    def _end_after_threads(self, call: RunningCall, outcome: Outcome | dict[str, Any]) -> None:
-        running = [job for job in call.abandoned if not job.done()]
-        if running and call.waits_for_threads:
-            running[0].add_done_callback(lambda _job: self._end_after_threads(call, outcome))
+    def _leave(self, call: RunningCall, outcome: Outcome | dict[str, Any]) -> None:
+        """End a call whose function has ended."""
+        if call.error and (call.programs or call.has_background_work()):
+            _in_background(partial(self._end_with_leftovers, call, outcome))
         else:
             self._end(call, outcome)
+
+    def _end_with_leftovers(self, call: RunningCall, outcome: Outcome | dict[str, Any]) -> None:
+        """Kill the programs of an interrupted call, and end it; retire if its threads continue."""
+        for job in call.jobs.copy():
+            Future.cancel(job)  # one that has not started; `LoopThreads` replaces the method
+        self._kill(call.programs)
+
+        if call.waits_for_threads:
+            known = len(call.programs)
+            _wait_for_background_work(call, float("inf"))
+            self._kill(call.programs[known:])
+        self._end(call, outcome)
+
+        if not _wait_for_background_work(call, GRACE):
+            self._wire.send(INTERRUPTED, encode({"has_stuck_thread": True}))
+
+    def _kill(self, programs: list[object]) -> None:
+        # Later calls may expect one of them, such as a browser that the first call has started.
+        if kill_programs(programs):
+            self._wire.send(INTERRUPTED, encode({"has_killed_programs": True}))
+
+    def _kill_unless_ended(self, call: RunningCall) -> None:
+        """Kill the programs of a coroutine that has not ended within its grace period."""
+        time.sleep(GRACE)  # noqa: TID251 - the event loop may be blocked
+        if not call.has_ended:
+            self._kill(call.programs)
 
     def _run_in_thread(self, call: RunningCall) -> None:
         outcome: Any
@@ -171,7 +206,7 @@ class ManyCalls:
         except BaseException as error:
             outcome = failure_of(error)
             release_locals(error)
-        self._end(call, outcome)
+        self._leave(call, outcome)
 
     def _set_thread(self, call: RunningCall, thread: int) -> None:
         with self._lock:
@@ -207,7 +242,7 @@ class ManyCalls:
         # Background tasks keep its context.
         call.task = None
         call.body = b""
-        call.abandoned = ()
+        call.programs = []
 
     def _interrupt(self, head: dict[str, Any]) -> None:
         """Report where a call is; cancel its coroutine, or raise an exception in its thread."""
@@ -224,10 +259,15 @@ class ManyCalls:
                 )
                 self._uncancelled.add(call)
                 self._loop.call_soon_threadsafe(self._cancel, call, task)
+                if call.programs:
+                    _in_background(partial(self._kill_unless_ended, call))
             elif call.thread:
                 place = stack_of(frame_of(call.thread))
                 self._report_interruption(call, place, is_thread=True)
+                programs = list(call.programs)  # without those that it starts to clean up
                 raise_in(call.thread, type(call.error))
+                if programs:  # a thread that waits for one gets the exception only afterwards
+                    _in_background(partial(self._kill, programs))
                 self._wire.grant(head)  # a stream that waits gets the exception when it wakes up
 
     def _cancel(self, call: RunningCall, task: Any) -> None:
@@ -237,8 +277,6 @@ class ManyCalls:
 
     def _abandon(self, job: Future[Any]) -> None:
         """Request a new executor if an abandoned thread does not end: it fills the pool."""
-        if call := own_call():
-            call.abandoned = (*(other for other in call.abandoned if not other.done()), job)
 
         def check() -> None:
             if not job.done():
@@ -276,6 +314,24 @@ class ManyCalls:
     def _report_interruption(self, call: RunningCall, traceback: str, *, is_thread: bool) -> None:
         head = {"id": call.head["id"], "traceback": traceback, "is_thread": is_thread}
         self._wire.send(INTERRUPTED, encode(head))
+
+
+def _in_background(work: Callable[[], None]) -> None:
+    try:
+        threading.Thread(target=work, name=OWN_THREAD, daemon=True).start()
+    except RuntimeError:  # the host allows no further thread
+        os.write(2, b"cannot start a thread to end an interrupted call; the others run again\n")
+        os._exit(70)
+
+
+def _wait_for_background_work(call: RunningCall, seconds: float) -> bool:
+    """Return whether the threads and jobs of a call have ended within these seconds."""
+    deadline = time.monotonic() + seconds
+    while call.has_background_work():
+        if time.monotonic() >= deadline:
+            return False
+        time.sleep(_CHECK_SECONDS)  # noqa: TID251 - they may start further ones
+    return True
 
 
 def _enter_task(call: RunningCall) -> None:

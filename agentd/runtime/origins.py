@@ -1,7 +1,8 @@
-"""The call that started a thread, a pool's job or an asyncio task, if one call runs at a time.
+"""The call that started a thread, a pool's job or an asyncio task.
 
-Any thread may send for the running call. Without its origin, what an earlier call has left behind
-would send as part of another run, and depend on the success of another call.
+If one call runs at a time, any thread may send for the running call. Without its origin, what an
+earlier call has left behind would send as part of another run, and depend on the success of another
+call. In a shared executor, an interrupted call waits for its threads and jobs.
 """
 
 from __future__ import annotations
@@ -9,10 +10,12 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextvars import ContextVar
 from functools import wraps
 from typing import Any, NamedTuple
+
+from .import_hooks import after_import
 
 _ATTRIBUTE = "_flowctl_origin"
 
@@ -26,6 +29,12 @@ class Origin:
     def __init__(self, call_id: str) -> None:
         self.call_id = call_id
 
+    def add_thread(self, thread: threading.Thread) -> None:
+        """Note a thread that the call starts."""
+
+    def add_job(self, job: Future[Any]) -> None:
+        """Note a job that the call has given to a pool."""
+
 
 class _Work(NamedTuple):
     """What a thread does at present."""
@@ -38,6 +47,8 @@ class _Work(NamedTuple):
 
 of_context: ContextVar[Origin | None] = ContextVar("flowctl_origin", default=None)
 """Set while a call runs; asyncio tasks keep it."""
+_is_in_pool: ContextVar[bool] = ContextVar("flowctl_is_in_pool", default=False)
+"""Set while a pool accepts a job: the threads and processes that it starts serve all calls."""
 
 
 def _present_work() -> _Work:
@@ -47,6 +58,12 @@ def _present_work() -> _Work:
         if work is not None:
             return work
     return _Work(origin, may_serve=True)
+
+
+def present_owner() -> Origin | None:
+    """Return the running call that owns what the present code starts."""
+    origin = _present_work().origin
+    return None if origin is None or origin.has_ended or _is_in_pool.get() else origin
 
 
 def _new_work(*, is_daemon: bool) -> _Work:
@@ -60,11 +77,13 @@ def _new_work(*, is_daemon: bool) -> _Work:
 def follow_threads() -> None:
     """Note the origin of all threads and jobs from now on; Python records neither."""
     start = threading.Thread.start
-    submit = ThreadPoolExecutor.submit
+    submit = _noting_jobs(ThreadPoolExecutor.submit)
 
     @wraps(start)
     def start_with_origin(thread: threading.Thread) -> None:
         setattr(thread, _ATTRIBUTE, _new_work(is_daemon=thread.daemon))
+        if owner := present_owner():
+            owner.add_thread(thread)
         start(thread)
 
     def submit_with_origin(
@@ -83,6 +102,32 @@ def follow_threads() -> None:
 
     threading.Thread.start = start_with_origin  # type: ignore[method-assign,assignment]
     ThreadPoolExecutor.submit = submit_with_origin  # type: ignore[method-assign,assignment]
+
+
+def follow_process_pools() -> None:
+    """Note the jobs of `ProcessPoolExecutor` from now on."""
+
+    def follow(module: Any) -> None:
+        module.ProcessPoolExecutor.submit = _noting_jobs(module.ProcessPoolExecutor.submit)
+
+    after_import("concurrent.futures.process", follow)
+
+
+def _noting_jobs(submit: Callable[..., Any]) -> Callable[..., Any]:
+    @wraps(submit)
+    def submit_and_note(*args: Any, **kwargs: Any) -> Any:
+        owner = present_owner()
+        token = _is_in_pool.set(True)
+        try:
+            job = submit(*args, **kwargs)
+        finally:
+            _is_in_pool.reset(token)
+
+        if owner:
+            owner.add_job(job)
+        return job
+
+    return submit_and_note
 
 
 def may_act_for_running_call() -> bool:

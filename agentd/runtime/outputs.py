@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from typing import Any
 
+from .temporary_files import temporary_files
 from .values import LARGE, Fault, Outcome, encode, has_files, write_value
 from .wire import YIELD, Wire
 
@@ -222,6 +223,8 @@ class Emitter:
             head["routes"] = routes
         if self._credits and self._credits.spend(len(body) + LARGE * has_files(body)):
             head["credit"] = 1
+        if self._is_stream:
+            temporary_files.keep_named(body)
         self._wire.send(YIELD, encode(head), body)
 
     def _check(self, name: str) -> None:

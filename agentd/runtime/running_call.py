@@ -5,12 +5,20 @@ Code finds that of its own call by a context variable.
 
 from __future__ import annotations
 
+import threading
 import time
+import weakref
+from concurrent.futures import Future
 from contextvars import ContextVar
 from typing import Any
 
+from .origins import Origin
 
-class RunningCall:
+OWN_THREAD = "flowctl"
+"""The name of the threads that serve the executor, and no call."""
+
+
+class RunningCall(Origin):
     """A call from its CALL frame to its outcome."""
 
     task: Any = None
@@ -23,17 +31,36 @@ class RunningCall:
     """When it must have ended after that request, in monotonic seconds."""
     time_limit = 0.0
     """Seconds that it may run by a limit that only this process knows."""
-    has_ended = False
     waits_for_threads = False
-    """Whether it must not end after that request while one of its `abandoned` jobs runs."""
-    abandoned: tuple[Any, ...] = ()
-    """The futures of its threads of `asyncio.to_thread` for which nothing waits any more."""
+    """Whether it must not end after that request while one of its threads or jobs runs."""
 
     def __init__(self, head: dict[str, Any], body: bytes, capture: Any) -> None:
+        super().__init__(head["id"])
         self.head = head
         self.body = body
         self.capture = capture
         self.started = time.perf_counter()
+        self.programs: list[object] = []
+        """The marks and the processes of what it has started: see `call_programs.py`."""
+        self.jobs: set[Future[Any]] = set()
+        """Its unfinished jobs in pools, such as those of `asyncio.to_thread`."""
+        self._threads: set[weakref.ref[threading.Thread]] = set()
+
+    def add_thread(self, thread: threading.Thread) -> None:
+        """Note a thread that the call starts."""
+        if thread.name != OWN_THREAD:
+            self._threads.add(weakref.ref(thread, self._threads.discard))
+
+    def add_job(self, job: Future[Any]) -> None:
+        """Note a job that the call has given to a pool."""
+        self.jobs.add(job)
+        job.add_done_callback(self.jobs.discard)
+
+    def has_background_work(self) -> bool:
+        """Return whether a thread or a job that it has started still runs."""
+        # Not `is_alive`: it is False for a running thread after an exception in `join`.
+        living = {id(thread) for thread in threading.enumerate()}
+        return bool(self.jobs) or any(id(thread()) in living for thread in self._threads.copy())
 
 
 current: ContextVar[RunningCall | None] = ContextVar("flowctl_call", default=None)

@@ -20,6 +20,7 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
+from .temporary_files import temporary_files
 from .values import encode, scan
 
 SETUP = 1
@@ -100,15 +101,18 @@ class Wire:
             RuntimeError: the worker refused it.
         """
         number = next(self._numbers)
-        if not waits and number % _MOST_UNANSWERED:
-            return self.send(REQUEST, encode({"id": call_id, "kind": kind, "head": head}))
+        fields = {"id": call_id, "kind": kind, "head": head}
+        has_answer = waits or not number % _MOST_UNANSWERED
+        text = encode({**fields, "number": number} if has_answer else fields)
+        temporary_files.keep_named(text.encode("utf-8", "replace"))
+        if not has_answer:
+            return self.send(REQUEST, text)
+
         answered = threading.Event()
         response: dict[str, Any] = {}
         self._requests[number] = answered, response
         try:
-            self.send(
-                REQUEST, encode({"id": call_id, "kind": kind, "head": head, "number": number})
-            )
+            self.send(REQUEST, text)
             while not self.has_reader and not answered.is_set():
                 with self._reading:
                     if not answered.is_set():

@@ -30,6 +30,7 @@ from agentd.execution import cluster_variables, worker_timeouts
 from agentd.execution.identity import Identity as WorkerIdentity
 from agentd.execution.identity import read_identity
 from agentd.execution.os_user import remove_scratch, task_users
+from agentd.execution.temporary_folders import clean_up_after_worker
 from agentd.host import gpu_assignments, processes
 from agentd.host.processes import Identity
 from agentd.machine.daemon_actions import RecordIdle, StartWorker, UpdateProject
@@ -359,6 +360,7 @@ class WorkerProcesses:
         if left := processes.kill_family(token):
             _log.warning("worker %s left %d processes, which were killed", name, left)
         scratch = self._path(name, "scratch")
+        clean_up_after_worker(scratch, token)
         if written := [printable(file.name) for file in sorted(scratch.glob("[!.]*"))]:
             _log.warning(
                 "deleting %s from the temporary folder of worker %s; tasks can keep files in $%s",

@@ -31,7 +31,7 @@ pytestmark = [
 ROOT = Path(__file__).parents[2]
 NOBODY = pwd.getpwnam("nobody")
 CODE = """
-import getpass, os, subprocess, sys, time
+import getpass, os, subprocess, sys, tempfile, time
 
 def who(n):
     print("called", os.environ["FLOWCTL_FILES"])
@@ -42,6 +42,13 @@ def who(n):
 
 def double(data):
     return data * 2
+
+def die(paths):
+    report, foreign = paths
+    if not os.path.lexists(report):
+        os.symlink(tempfile.mkstemp()[1], report)
+        sys.audit("tempfile.mkstemp", foreign)
+        os._exit(1)
 
 def sleep(n):
     subprocess.Popen(["sleep", "1000"], start_new_session=True)
@@ -92,7 +99,7 @@ def cluster(request: pytest.FixtureRequest, open_home: Path) -> Cluster:
 def apply(cluster: Cluster, *options: str, **fields: Any) -> None:
     processor = {
         "source": {"code": CODE},
-        "sockets": {"who": "who", "sleep": "sleep", "double": "double"},
+        "sockets": {"who": "who", "sleep": "sleep", "double": "double", "die": "die"},
         **fields,
     }
     recipe = {"version": 1, "network": "shop", "processors": {"price": processor}}
@@ -113,6 +120,18 @@ def test_code_runs_as_the_user_of_its_recipe(cluster: Cluster) -> None:
         "from a program",
     ):
         assert line in output
+
+
+def test_files_of_a_killed_call_are_deleted_with_the_rights_of_the_user(cluster: Cluster) -> None:
+    apply(cluster, "--wait", run_as="nobody")
+    report, foreign = (cluster.home / "tmp" / name for name in ("report", "of-root"))
+    foreign.touch()
+
+    cluster.flowctl("call", "price.die", json.dumps([str(report), str(foreign)]))
+
+    until(lambda: report.is_symlink() and not report.exists(), "the file is deleted")
+    until(lambda: len(list(report.parent.glob("flow-*"))) == 1, "one executor has a folder")
+    assert foreign.exists()
 
 
 def test_the_user_reads_and_writes_large_values(cluster: Cluster) -> None:

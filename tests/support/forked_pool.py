@@ -62,7 +62,7 @@ class Stand(executor_harness.Stand):
     ) -> None:
         source = Source(kind=SourceKind.CODE, code=CODE.format(imported))
         found = make_assignment()
-        spec = replace(found.processor.spec, source=source, **settings)
+        spec = replace(found.processor.spec, **{"source": source, **settings})
         self.calls_per_executor = spec.calls_per_executor
         self.assignment = replace(found, processor=replace(found.processor, spec=spec), sockets=())
         self.identity = Identity(

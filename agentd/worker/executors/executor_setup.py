@@ -31,6 +31,7 @@ from agentd.execution.identity import Identity, read_identity
 from agentd.execution.launch import PROGRAM, spawn
 from agentd.execution.os_user import OsUser, check_access, find_user, make_scratch, share
 from agentd.execution.own_secrets import secrets_in_files
+from agentd.execution.temporary_folders import TemporaryPlace, register_place
 from agentd.execution.variables import executor_variables
 from agentd.host import watched_files
 from agentd.host.gpu_assignments import assign
@@ -236,15 +237,26 @@ def start_process(
     process.since = now
     process.gpus = gpus
     process.mask = mask_of(assignment, identity, variables.secrets)
-    setup = setup_of(assignment, identity) | {"scratch": scratch, "is_executor": True}
-    setup |= _shared_paths(spec, identity, options)
-    if spare:  # it was started before its folder existed
-        setup["cwd"] = setup["cwd"] or scratch
+    place = process.temporary = _temporary_place(spec, identity, options)
+    own = {"scratch": scratch, "is_executor": True, "temporary": place.parent if place else ""}
+    setup = setup_of(assignment, identity) | own | _shared_paths(spec, identity, options)
+    # A spare one was started before its folder existed.
+    setup["cwd"] = setup["cwd"] or (scratch if spare else "")
     process.may_become_server = setup["fork"] in (FORK_ALWAYS, FORK_IF_EXPECTED)
     process.family = identity.token
     process.user = user
     process.send(Kind.SETUP, setup)
     return process
+
+
+def _temporary_place(
+    spec: ProcessorSpec, identity: Identity, options: ProcessOptions
+) -> TemporaryPlace | None:
+    """Return where an executor records the temporary files of its call; None if it does not."""
+    # The calls of a shared executor have one TMPDIR, and that of a container ends with it.
+    if spec.calls_per_executor > 1 or options.image:
+        return None
+    return register_place(scratch_of(identity), options.env, options.python, options.user)
 
 
 def _shared_import_path(spec: ProcessorSpec, identity: Identity, options: ProcessOptions) -> str:

@@ -109,6 +109,7 @@ class ForkServers:
         process = ExecutorProcess(number, launch, now, server.memory.limit)
         process.forked_from = server.number
         process.mask = server.mask
+        process.temporary = server.temporary
         self._requests[server.number].append(process)
         return self.current.with_process(process)
 

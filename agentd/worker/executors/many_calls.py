@@ -4,7 +4,7 @@ Every frame names its call. A timeout or a cancellation ends only that call. If 
 end, its outcome is reported without it, and the executor retires. If the executor does not even
 answer, it is killed, and its other calls run again. An outcome that frees a place under the
 `concurrency` of a limit, that a canvas continues from, or that starts the function again, waits for
-the end of the function or of the process.
+the end of the function and of the threads that it has started, or for that of the process.
 """
 
 from __future__ import annotations
@@ -133,7 +133,9 @@ class ConcurrentExecutor:
             process.blocked_at = place
             process.blocked_until = now + BLOCKED_SECONDS
         elif frame.head.get("has_stuck_thread"):
-            self._retire("a thread of `asyncio.to_thread` did not end after its cancellation")
+            self._retire("a thread did not end after its call, or the wait for it, was cancelled")
+        elif frame.head.get("has_killed_programs"):
+            self._retire("the programs of an interrupted call were killed")
 
     def _retire(self, reason: str) -> None:
         if self.process.phase is Phase.READY:
@@ -249,7 +251,10 @@ class ConcurrentExecutor:
         self._stop_timing(call)
         self._interruptions[call_id] = Interruption(partial(outcome, call, self._clock), inf)
         self._set_deadline(self._interruptions[call_id], ANSWER_SECONDS)
-        is_exclusive = call.ends_with_function or (is_timeout and _runs_again_after_timeout(call))
+        runs_again = (
+            _runs_again_after_timeout(call) if is_timeout else outcome is outcomes.cut_short
+        )
+        is_exclusive = call.ends_with_function or runs_again
         if is_exclusive:
             self._exclusive.add(call_id)
         head = {"id": call_id, "is_timeout": is_timeout, "waits_for_threads": is_exclusive}

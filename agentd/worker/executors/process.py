@@ -15,7 +15,9 @@ from agentd.containers.launch import ContainedExecutor
 from agentd.execution.frames import Frame, Kind, Reader, pack
 from agentd.execution.launch import Launched, find_group
 from agentd.execution.os_user import OsUser
+from agentd.execution.temporary_folders import TemporaryPlace
 from agentd.host.gpu_assignments import AssignedGpus
+from agentd.runtime.temporary_cleanup import folder_name
 from agentd.worker.call.masking import NO_SECRETS, Mask, MaskedStream
 from agentd.worker.executors.memory import MemoryMonitor
 from agentd.worker.executors.outcomes import log_idle_output
@@ -71,6 +73,8 @@ class ExecutorProcess:
     family = ""
     user: OsUser | None = None
     """With `family`, the arguments of `spawn` that the executors forked from it share."""
+    temporary: TemporaryPlace | None = None
+    """Where it records the temporary files of its running call; None if it does not."""
     forked_from = 0
     """The number of its fork server; 0 if it has imported the code itself."""
     start_error = ""
@@ -190,7 +194,7 @@ class ExecutorProcess:
         return True
 
     def close(self) -> int:
-        """Reap the process and close its pipes; return its exit status."""
+        """Reap the process, close its pipes, delete what a killed call left; return its status."""
         status = self._process.reap()
         self.memory.close()
         self.socket.close()
@@ -198,6 +202,8 @@ class ExecutorProcess:
         for stream in (self.stdout, self.stderr):
             with contextlib.suppress(OSError):
                 os.close(stream)
+        if self.temporary and isinstance(self._process, Launched):
+            self.temporary.clean_up(folder_name(self._process.token))
         return status
 
 

@@ -1,0 +1,236 @@
+"""Records which temporary files belong to the running call, for the case that it is killed.
+
+The record is on disk before the file is, and `temporary_cleanup.py` reads it after the end of the
+executor. It is in a private folder of the executor, and covers two kinds of files:
+
+- What `tempfile` creates stays in the usual place, and is written to a journal.
+- Programs and C libraries get the private folder as their TMPDIR.
+
+`tempfile.gettempdir()` and `os.environ` do not change, and a name that Python code chooses itself
+is not recorded: other executors may share such a file, as a cache, a lock or the input of a step.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from contextlib import suppress
+from functools import wraps
+from time import perf_counter, time  # noqa: TID251 - the times of files
+from typing import Any
+
+from .import_hooks import after_import
+from .temporary_cleanup import CREATED, JOURNAL, KEPT, SENT, folder_name
+
+_EVENTS = ("tempfile.mkstemp", "tempfile.mkdtemp")
+_MOST_JOURNAL_BYTES = 1 << 16
+_IDLE_SECONDS = 1.0
+"""After so long without a call, the folder is checked before the next one."""
+_LONGEST_TMPDIR = 107 - len("/pymp-12345678/listener-12345678")
+"""Bytes that leave room for a socket of `multiprocessing`."""
+
+
+def usual_folder(variables: Any) -> str:
+    """Return the folder for temporary files that these environment variables select."""
+    named = filter(None, map(variables.get, ("TMPDIR", "TEMP", "TMP")))
+    return os.path.normpath(next(named, "/tmp"))
+
+
+class TemporaryFiles:
+    """There is one for the process; without `install`, as in local runs, it does nothing."""
+
+    def __init__(self) -> None:
+        self._path = ""
+        self._folder = self._journal = -1
+        """The descriptors of the folder and the journal; -1 while nothing is recorded."""
+        self._journal_bytes = 0
+        self._modified = 0
+        """The modification time that the folder has until an entry changes."""
+        self._kept: set[str] | None = None
+        self._is_in_call = False
+        self._ended_at = 0.0
+
+    def install(self, parent: str, token: str) -> None:
+        """Create the folder; call it after the import and the start hooks, whose files stay."""
+        self._path = os.path.join(parent, folder_name(token))
+        try:
+            self._open()
+            self._keep_entries()
+        except OSError as error:
+            self._give_up(error)
+            return
+
+        self._follow_tempfile()
+        if usual_folder(os.environ) == parent:  # the import may have chosen another one
+            self._redirect_programs(parent)
+
+    def begin_call(self, now: float) -> None:
+        """Assign new files to a call; `now` is from `perf_counter`."""
+        if now - self._ended_at > _IDLE_SECONDS:  # a cleaner of /tmp may have removed the folder
+            self.end_call()
+        self._is_in_call = True
+
+    def end_call(self) -> None:
+        """Keep all files that exist now; call it before the outcome is sent."""
+        self._is_in_call = False
+        if self._journal < 0:
+            return
+
+        self._ended_at = perf_counter()
+        try:
+            # Forked processes write to the journal too, so only its size shows new entries.
+            if os.lseek(self._journal, 0, os.SEEK_END) != self._journal_bytes:
+                self._end_journal()
+            if os.fstat(self._folder).st_mtime != self._modified:
+                self._keep_entries()
+        except OSError as error:
+            self._give_up(error)
+
+    def keep_named(self, message: bytes) -> None:
+        """Keep the files whose paths are in a message that leaves while its call still runs."""
+        if self._journal < 0:
+            return
+
+        for parent in {os.path.dirname(self._path), _folder_of_tempfile()} - {""}:
+            for path in re.findall(re.escape(os.fsencode(parent)) + rb'/[^"\0\n]*', message):
+                if not self._write(SENT, os.fsdecode(path)):
+                    self._give_up(OSError("its journal cannot be written"))
+                    return
+
+    def _open(self) -> None:
+        import fcntl
+
+        from .process import lift
+
+        for descriptor in {self._folder, self._journal} - {-1}:
+            os.close(descriptor)
+        self._folder = self._journal = -1
+
+        with suppress(FileExistsError):
+            os.mkdir(self._path, 0o700)
+        self._folder = lift(os.open(self._path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW))
+        if os.fstat(self._folder).st_uid != os.geteuid():
+            raise PermissionError(f"{self._path} belongs to another user")
+
+        try:
+            flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_APPEND
+            self._journal = lift(os.open(JOURNAL, flags, 0o600, dir_fd=self._folder))
+        except FileNotFoundError:  # `clean_up` of another executor has removed the empty folder
+            self._open()
+        self._journal_bytes = 0
+        self._kept = None
+        with suppress(OSError):  # systemd-tmpfiles spares a locked folder
+            fcntl.flock(self._folder, fcntl.LOCK_SH | fcntl.LOCK_NB)
+
+    def _end_journal(self) -> None:
+        os.write(self._journal, b"\0\0")
+        self._journal_bytes = os.lseek(self._journal, 0, os.SEEK_END)
+        if self._journal_bytes > _MOST_JOURNAL_BYTES:
+            os.ftruncate(self._journal, 0)
+            self._journal_bytes = 0
+
+    def _keep_entries(self) -> None:
+        if not os.fstat(self._journal).st_nlink:
+            self._open()
+
+        # The kernel's clock is coarse: a further change may not give the folder another time.
+        self._modified = int(time()) - 4
+        os.utime(self._folder, (self._modified, self._modified))
+
+        names = {KEPT, *os.listdir(self._path)}
+        if names != self._kept:
+            draft = os.path.join(self._path, f"{KEPT}.new")
+            with open(draft, "wb") as file:
+                file.write(os.fsencode("\0".join(names)))
+            os.replace(draft, os.path.join(self._path, KEPT))
+            self._kept = names
+
+    def _give_up(self, error: OSError) -> None:
+        """Record nothing more, as on a full disk; without the journal, all files stay."""
+        sys.stderr.write(f"warning: a killed call will leave its temporary files: {error}\n")
+        if self._journal >= 0:
+            with suppress(OSError):
+                os.unlink(JOURNAL, dir_fd=self._folder)
+        self._journal = -1
+
+    def _write(self, kind: str, path: str) -> bool:
+        entry = os.fsencode(f"{kind}{path}\0")
+        try:
+            return os.write(self._journal, entry) == len(entry)
+        except OSError:
+            return False
+
+    def _record(self, path: Any) -> None:
+        if self._is_in_call:
+            self._write(CREATED, os.path.abspath(os.fsdecode(path)))
+
+    def _follow_tempfile(self) -> None:
+        """Record all that `tempfile` creates in its folder, and elsewhere what it would delete."""
+        audit = sys.audit
+
+        # Not an audit hook, which would also run for each `id()`.
+        @wraps(audit)
+        def record_and_audit(event: str, *arguments: Any) -> None:
+            if event in _EVENTS and _is_in_folder_of_tempfile(arguments[0]):
+                self._record(arguments[0])
+            audit(event, *arguments)
+
+        def follow_objects(tempfile: Any) -> None:
+            for name in ("TemporaryDirectory", "_TemporaryFileWrapper"):
+                if kind := getattr(tempfile, name, None):
+                    kind.__init__ = self._recording(kind.__init__)
+
+        sys.audit = record_and_audit
+        after_import("tempfile", follow_objects)
+
+    def _recording(self, initialize: Any) -> Any:
+        @wraps(initialize)
+        def initialize_and_record(temporary: Any, *arguments: Any, **options: Any) -> None:
+            initialize(temporary, *arguments, **options)
+
+            state = vars(temporary)
+            is_deleted = getattr(state.get("_closer"), "delete", state.get("_delete", True))
+            if is_deleted and not _is_in_folder_of_tempfile(temporary.name):
+                self._record(temporary.name)
+
+        return initialize_and_record
+
+    def _redirect_programs(self, parent: str) -> None:
+        """Make the folder the TMPDIR of programs, also of those with a copy of `os.environ`."""
+        if len(os.fsencode(parent)) <= _LONGEST_TMPDIR < len(os.fsencode(self._path)):
+            sys.stderr.write(
+                "warning: the programs of a killed call will leave their temporary files: a "
+                f"folder in {parent} would be too long for sockets; set a shorter TMPDIR\n"
+            )
+            return
+
+        usual = os.environ.get("TMPDIR")
+
+        def redirect(subprocess: Any) -> None:
+            start = subprocess.Popen.__init__
+
+            @wraps(start)
+            def start_in_folder(program: Any, *arguments: Any, **options: Any) -> None:
+                variables = options.get("env")
+                if variables and variables.get("TMPDIR") == usual:
+                    options["env"] = {**variables, "TMPDIR": self._path}
+                start(program, *arguments, **options)
+
+            subprocess.Popen.__init__ = start_in_folder
+
+        os.putenv("TMPDIR", self._path)
+        after_import("subprocess", redirect)
+
+
+def _folder_of_tempfile() -> str:
+    """Return the default folder of `tempfile`; empty if it has not been used yet."""
+    return os.fsdecode(getattr(sys.modules.get("tempfile"), "tempdir", None) or "")
+
+
+def _is_in_folder_of_tempfile(path: Any) -> bool:
+    folder = _folder_of_tempfile() or usual_folder(os.environ)
+    return os.fsdecode(path).startswith(folder.rstrip("/") + "/")
+
+
+temporary_files = TemporaryFiles()
