@@ -105,24 +105,24 @@ def kill_programs(programs: Collection[object]) -> bool:
 
     Return whether any was running.
     """
-    wanted = set(programs)
+    selected = set(programs)
     has_killed = False
 
-    for _ in range(_ROUNDS if wanted else 0):
-        running = _find(wanted)
+    for _ in range(_ROUNDS if selected else 0):
+        running = _find(selected)
         if not running:
             break
 
         has_killed = True
         for process in running:  # parents first: they must not react to the end of a child
-            wanted.add((process.pid, process.started))
+            selected.add((process.pid, process.started))
             with suppress(OSError):
                 os.kill(process.pid, signal.SIGKILL)
         time.sleep(_PAUSE)  # noqa: TID251 - only its parent can wait for a process
     return has_killed
 
 
-def _find(wanted: set[object]) -> list[_Process]:
+def _find(selected: set[object]) -> list[_Process]:
     """Return the living processes of these programs, the oldest first."""
     table = filter(None, (_read_process(int(n)) for n in os.listdir("/proc") if n.isdigit()))
     executor = _read_process(os.getpid())
@@ -131,7 +131,7 @@ def _find(wanted: set[object]) -> list[_Process]:
     pids = {
         process.pid
         for process in younger
-        if (process.pid, process.started) in wanted or _read_mark(process.pid) in wanted
+        if (process.pid, process.started) in selected or _read_mark(process.pid) in selected
     }
     while children := {process.pid for process in younger if process.parent in pids} - pids:
         pids |= children

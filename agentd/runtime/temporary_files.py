@@ -17,7 +17,7 @@ import re
 import sys
 from contextlib import suppress
 from functools import wraps
-from time import perf_counter, time  # noqa: TID251 - the times of files
+from time import time  # noqa: TID251 - the times of files
 from typing import Any
 
 from .import_hooks import after_import
@@ -26,7 +26,7 @@ from .temporary_cleanup import CREATED, JOURNAL, KEPT, SENT, folder_name
 _EVENTS = ("tempfile.mkstemp", "tempfile.mkdtemp")
 _MOST_JOURNAL_BYTES = 1 << 16
 _IDLE_SECONDS = 1.0
-"""After so long without a call, the folder is checked before the next one."""
+"""If the previous call began so long ago, the folder is checked before the next one."""
 _LONGEST_TMPDIR = 107 - len("/pymp-12345678/listener-12345678")
 """Bytes that leave room for a socket of `multiprocessing`."""
 
@@ -44,17 +44,21 @@ class TemporaryFiles:
         self._path = ""
         self._folder = self._journal = -1
         """The descriptors of the folder and the journal; -1 while nothing is recorded."""
-        self._journal_bytes = 0
+        self._has_entries: Any = None
+        """One byte that forked processes share: whether the journal has new entries."""
         self._modified = 0
         """The modification time that the folder has until an entry changes."""
         self._kept: set[str] | None = None
         self._is_in_call = False
-        self._ended_at = 0.0
+        self._began_at = 0.0
 
     def install(self, parent: str, token: str) -> None:
         """Create the folder; call it after the import and the start hooks, whose files stay."""
+        import mmap
+
         self._path = os.path.join(parent, folder_name(token))
         try:
+            self._has_entries = mmap.mmap(-1, 1)
             self._open()
             self._keep_entries()
         except OSError as error:
@@ -67,8 +71,9 @@ class TemporaryFiles:
 
     def begin_call(self, now: float) -> None:
         """Assign new files to a call; `now` is from `perf_counter`."""
-        if now - self._ended_at > _IDLE_SECONDS:  # a cleaner of /tmp may have removed the folder
+        if now - self._began_at > _IDLE_SECONDS:  # a cleaner of /tmp may have removed the folder
             self.end_call()
+        self._began_at = now
         self._is_in_call = True
 
     def end_call(self) -> None:
@@ -77,10 +82,8 @@ class TemporaryFiles:
         if self._journal < 0:
             return
 
-        self._ended_at = perf_counter()
         try:
-            # Forked processes write to the journal too, so only its size shows new entries.
-            if os.lseek(self._journal, 0, os.SEEK_END) != self._journal_bytes:
+            if self._has_entries[0]:
                 self._end_journal()
             if os.fstat(self._folder).st_mtime != self._modified:
                 self._keep_entries()
@@ -118,17 +121,15 @@ class TemporaryFiles:
             self._journal = lift(os.open(JOURNAL, flags, 0o600, dir_fd=self._folder))
         except FileNotFoundError:  # `clean_up` of another executor has removed the empty folder
             self._open()
-        self._journal_bytes = 0
         self._kept = None
         with suppress(OSError):  # systemd-tmpfiles spares a locked folder
             fcntl.flock(self._folder, fcntl.LOCK_SH | fcntl.LOCK_NB)
 
     def _end_journal(self) -> None:
+        self._has_entries[0] = 0
         os.write(self._journal, b"\0\0")
-        self._journal_bytes = os.lseek(self._journal, 0, os.SEEK_END)
-        if self._journal_bytes > _MOST_JOURNAL_BYTES:
+        if os.lseek(self._journal, 0, os.SEEK_END) > _MOST_JOURNAL_BYTES:
             os.ftruncate(self._journal, 0)
-            self._journal_bytes = 0
 
     def _keep_entries(self) -> None:
         if not os.fstat(self._journal).st_nlink:
@@ -156,6 +157,7 @@ class TemporaryFiles:
 
     def _write(self, kind: str, path: str) -> bool:
         entry = os.fsencode(f"{kind}{path}\0")
+        self._has_entries[0] = 1
         try:
             return os.write(self._journal, entry) == len(entry)
         except OSError:
