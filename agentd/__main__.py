@@ -8,8 +8,7 @@ import os
 import random
 import re
 import sys
-from collections.abc import Callable, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from math import inf
@@ -20,7 +19,6 @@ from urllib.parse import quote
 from msgspec import structs
 
 import flowctl
-from agentd import environments
 from agentd.daemon import Daemon
 from agentd.execution import worker_timeouts
 from agentd.host.host_extensions import HostExtensions
@@ -31,6 +29,7 @@ from agentd.log_server import LogServer
 from agentd.machine.machine import Machine
 from agentd.provisioning.allowed_sources import check_patterns
 from agentd.state_sync import StateSync, describe_agent
+from agentd.supervisor.cache_keeper import CacheKeeper
 from agentd.supervisor.event_sources import Builders, QueueItem, Watcher
 from agentd.supervisor.idle_queues import IdleQueues
 from agentd.supervisor.worker_processes import WorkerProcesses
@@ -48,7 +47,7 @@ from flowctl.model.cluster.labels import check_labels
 from flowctl.model.cluster.reports import AgentBeat
 from flowctl.model.synonyms import option
 from flowctl.services.access import secret_keys
-from flowctl.services.control import Control, open_control
+from flowctl.services.control import open_control
 from flowctl.services.daemons.host_limits import usable_cores
 
 _log = logging.getLogger(__name__)
@@ -136,7 +135,15 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
         settings, name, program=WORKER, environ=os.environ, preloaded=PRELOADED
     )
     machine = _machine(name, options)
-    log_server = _log_server(settings, name, opener, worker_processes.folder, machine)
+    cache = CacheKeeper(settings, machine, inbox.put, clock)
+    log_server = LogServer(
+        opener,
+        name,
+        logs=settings.paths.logs,
+        workers=worker_processes.folder,
+        find_images=cache.unused_images,
+        find_folders=cache.unused_folders,
+    )
     host_offer = HostOffer(worker_processes.folder, memory=options.memory, gpus=options.gpu_devices)
     extensions = HostExtensions(settings.paths.data / f"extensions-{quote(name)}.json")
     copies = WrittenCopies(settings.paths.cache, clock)
@@ -149,6 +156,7 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
         measure_host=lambda folder: structs.replace(
             measure_host(folder, host_offer.current(), copies.current(), settings.allowed_users),
             heartbeat_interval=options.interval,
+            cache_shortage=cache.shortage,
         ),
         extensions=extensions.current,
         set_requests=log_server.set_requests,
@@ -157,11 +165,7 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
         machine,
         worker_processes,
         state_sync=state_sync,
-        builders=Builders(
-            partial(environments.build, settings=settings),
-            inbox,
-            prune=partial(environments.prune, settings=settings),
-        ),
+        builders=Builders(cache.build, inbox),
         watcher=Watcher(inbox, IdleQueues(opener, inbox, f"agentd {name}").watch),
         inbox=inbox,
         clock=clock,
@@ -169,6 +173,7 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
     )
     host_offer.start()
     extensions.start()
+    cache.start()
     if options.port:
         from agentd.health import serve
 
@@ -183,21 +188,6 @@ def _describe(name: str, options: argparse.Namespace) -> AgentBeat:
         labels=parse_labels(options.label),
         port=options.port,
         version=flowctl.__version__,
-    )
-
-
-def _log_server(
-    settings: Settings,
-    name: str,
-    opener: Callable[[], AbstractContextManager[Control]],
-    workers: Path,
-    machine: Machine,
-) -> LogServer:
-    find_images = partial(
-        environments.unused_images, keep=machine.environment_keys, settings=settings
-    )
-    return LogServer(
-        opener, name, logs=settings.paths.logs, workers=workers, find_images=find_images
     )
 
 

@@ -61,8 +61,6 @@ HEARTBEAT_PAUSE = 1.0
 """Least seconds between updates of the heartbeat file that workers check; ticks make them."""
 SPARE_INTERVAL = 2.0
 """Seconds between checks whether a spare worker is needed, and runs."""
-PRUNE_INTERVAL = 3600.0
-"""Seconds between removals of unused environments."""
 START_POLL = 0.01
 """Seconds between checks whether the preloaded process can fork the workers that wait for it."""
 _FLUSH_TIMEOUT = 5.0
@@ -107,7 +105,6 @@ class Daemon:
         """The exit code of this process; None while it is to continue."""
         self._next_tick = 0.0
         self._next_touch = self._next_spare = 0.0
-        self._next_prune = clock.monotonic() + PRUNE_INTERVAL
         self._blind = False
         """Whether the disk refused the last heartbeat file; see `Tick.blind`."""
         self._is_alarmed = True
@@ -268,9 +265,6 @@ class Daemon:
             self._renew_heartbeat()
         if now >= self._next_spare:
             self._keep_spare(now)
-        if now >= self._next_prune:
-            self._next_prune = now + PRUNE_INTERVAL
-            self._builders.prune(self._machine.environment_keys())
         if not self._state_sync.is_alive() and self._code is None:
             # Without it the agent could do nothing and look healthy. A restarted agent recovers the
             # workers.

@@ -4,9 +4,8 @@ The name of an environment is a digest of its content, so a host builds equal on
 deployments share them. A processor without requirements runs on the interpreter that ours is based
 on: it sees none of our packages, but those that the host has installed for that interpreter.
 
-The cache has its parts in `venvs`, `checkouts`, `git`, `pythons` and `images`. The record
-`uses/KEY.json` lists the parts of one environment, and `prune` keeps the parts that a recent record
-lists.
+The cache has its parts in `venvs`, `checkouts`, `git`, `pythons`, `images` and `downloads`.
+`host/cache_use.py` records which of them are in use, and `host/cache_cleaning.py` removes others.
 """
 
 from __future__ import annotations
@@ -14,11 +13,9 @@ from __future__ import annotations
 import hashlib
 import os
 import platform
-import re
 import shutil
 import sys
 from collections.abc import Callable, Collection, Mapping
-from contextlib import suppress
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -30,27 +27,21 @@ from agentd.containers import images, interpreter
 from agentd.containers.packages import install
 from agentd.execution.os_user import OsUser, find_user, task_users
 from agentd.execution.variables import secret_value, selected_variables
-from agentd.host import checkout_owners, lasting_folders, user_builds, written_copies
+from agentd.host import cache_use, checkout_owners, lasting_folders, user_builds, written_copies
+from agentd.host.cache_cleaning import Cleaning
+from agentd.host.cache_use import KEEP_UNUSED, Parts
 from agentd.machine.inputs import BuiltEnvironment
-from agentd.provisioning import projects
+from agentd.provisioning import download_caches
 from agentd.provisioning.allowed_sources import check_assignment
-from agentd.provisioning.builds import (
-    BuildLog,
-    build_lock,
-    is_locked,
-    staging_folder,
-    unfinished_builds,
-)
+from agentd.provisioning.builds import BuildLog, build_lock, staging_folder
 from agentd.provisioning.git_urls import passwords
 from agentd.provisioning.installation import add_child_hook, install_on_host
 from agentd.provisioning.interpreters import Interpreter
 from agentd.provisioning.mirrors import NO_REDIRECTS, git_settings
 from agentd.provisioning.packages import CodePackages, Packages
 from agentd.provisioning.sources import Code, fetch_code
-from flowctl.base import decoding
 from flowctl.base.clock import Clock, SystemClock
 from flowctl.base.config.settings import Settings, load
-from flowctl.base.system.files import write_atomically
 from flowctl.errors import BuildFailed, Denied, InvalidInput
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.placement import Assignment
@@ -62,32 +53,19 @@ from flowctl.recipe.load.nodes import is_without_code
 from flowctl.recipe.syntax import requirements
 from flowctl.services.control import Control, open_control
 
-_DIGEST = re.compile("[0-9a-f]{24}")
-"""The beginning of all names that agents create in the cache, which may have other content."""
-KEEP_UNUSED = 7 * 24 * 3600.0
-"""Seconds for which an unused environment is kept."""
-KEEP_UNUSED_UPLOAD = 3 * 3600.0
-"""The same for the files of a project: each edit makes a checkout, and fetching one is quick."""
 _SHEBANG_BYTES = 1 << 20
 
 
-class _UsageRecord(msgspec.Struct, frozen=True):
-    """The parts of an environment; the modification time of this record is that of its last use."""
-
-    venv: str = ""
-    commit: str = ""
-    """The folder of the checkout."""
-    mirror: str = ""
-    image: str = ""
-    """The id of the container image."""
-    python: str = ""
-    """The folder of the interpreter that is mounted in containers."""
-
-
 def build(
-    assignment: Assignment, *, settings: Settings | None = None, clock: Clock | None = None
+    assignment: Assignment,
+    *,
+    settings: Settings | None = None,
+    clock: Clock | None = None,
+    claim: Callable[[BuiltEnvironment], None] | None = None,
 ) -> BuiltEnvironment:
     """Build the code and packages of a deployment on this host, or reuse a build.
+
+    `claim` gets the result while nothing can remove it; see `cache_use`.
 
     Raises:
         BuildFailed: code or packages cannot be fetched; the reason ends with the last lines of
@@ -105,10 +83,16 @@ def build(
         check_assignment(assignment, settings.allowed_sources)
         check_requirements(spec)
         _builder(spec, settings)
-        with open_control(settings, name="agentd build") as control:
-            files = _lasting_folder(assignment, control)
-            code = _fetch(assignment, Path(files).name, control, log, clock)
-        return replace(_environment(assignment, code, settings, log, clock), files=files)
+        with cache_use.running_build(settings.paths.cache, clock):
+            with open_control(settings, name="agentd build") as control:
+                files = _lasting_folder(assignment, control)
+                code = _fetch(assignment, Path(files).name, control, log, clock)
+            built = replace(_environment(assignment, code, settings, log, clock), files=files)
+
+            if claim:
+                claim(built)
+                cache_use.mark_claimed(settings.paths.cache, built.key)
+        return built
     except OSError as error:
         raise log.fail(f"the environment cannot be built: {error}") from error
     except (BuildFailed, Denied, InvalidInput) as error:
@@ -220,56 +204,21 @@ def prune(
 ) -> list[str]:
     """Remove environments not in `keep` that were not used for a while; return their names.
 
-    Those in `keep` are marked as used now, so that other agents that share the cache keep them too.
-    A checkout into which tasks have written stays.
+    Those in `keep` are marked as used now. What any agent claims stays too, and so does a checkout
+    into which tasks have written.
     """
     settings = settings or load()
     clock = clock or SystemClock()
     cache = settings.paths.cache
     now = clock.now().timestamp()
-    before = now - KEEP_UNUSED
-    needed: set[str] = set()
-    for record in sorted((cache / "uses").glob("*.json")):
-        if not _DIGEST.match(record.name):
-            continue
-        if record.stem in keep:
-            os.utime(record, (now, now))
-        if record.stat().st_mtime >= before:
-            use = _read_use(record)
-            needed |= {use.venv, use.mirror, use.image, use.python}
-            if record.stat().st_mtime >= _cutoff(use.commit, before):
-                needed.add(use.commit)
-        else:
-            record.unlink(missing_ok=True)
-    removed = images.remove_unused(cache, needed, before)
-    for subfolder in ("venvs", "checkouts", "git", interpreter.FOLDER):
-        removed += _prune_folder(cache / subfolder, needed, before, clock)
+    cache_use.renew(cache, keep, now)
+
+    cleaning = Cleaning(cache, keep, clock)
+    removed = cleaning.remove_images(KEEP_UNUSED) + cleaning.remove_expired()
+
     written_copies.forget_removed(cache)
-    checkout_owners.forget_removed(settings.paths, before)
+    checkout_owners.forget_removed(settings.paths, now - KEEP_UNUSED)
     return removed
-
-
-def unused_images(
-    age: float,
-    is_removal: bool,
-    *,
-    keep: Callable[[], set[str]],
-    settings: Settings,
-    clock: Clock | None = None,
-) -> list[str]:
-    """Return the ids of the images that were unused for `age` seconds; `is_removal` removes them.
-
-    `keep` returns the environments in use.
-    """
-    cache = settings.paths.cache
-    kept = keep()
-    before = (clock or SystemClock()).now().timestamp() - age
-    needed = {
-        _read_use(record).image
-        for record in (cache / "uses").glob("*.json")
-        if record.stem in kept or record.stat().st_mtime >= before
-    }
-    return images.remove_unused(cache, needed, before, is_dry_run=not is_removal)
 
 
 def _existing(python: str, code: Code, cache: Path, log: BuildLog) -> BuiltEnvironment:
@@ -278,7 +227,7 @@ def _existing(python: str, code: Code, cache: Path, log: BuildLog) -> BuiltEnvir
         remedy = "correct `python`, or run the processor on another `host`"
         raise log.fail(f"this host has no interpreter {python}", remedy=remedy)
     key = _digest(msgspec.json.encode((code.identity, python)))
-    _record(cache, key, _UsageRecord("", code.checkout, code.mirror))
+    cache_use.record(cache, key, Parts("", code.checkout, code.mirror))
     log.write(f"ready: {_describe(code, python)}")
     return BuiltEnvironment(
         python=python, paths=code.paths, commit=code.commit, key=key, note=code.note
@@ -312,7 +261,7 @@ def _build(
         else:
             python = _venv(folder, base, packages, log, clock, git)
     key = _digest(msgspec.json.encode((code.identity, *ingredients)))
-    _record(cache, key, _UsageRecord(venv, code.checkout, code.mirror))
+    cache_use.record(cache, key, Parts(venv, code.checkout, code.mirror))
     log.write(f"ready: {_describe(code, python)}")
     note = "\n".join(filter(None, (code.note, python_note)))
     return BuiltEnvironment(
@@ -353,8 +302,8 @@ def _build_container(
     if folder:
         install(cache / "venvs" / folder, packages, image, spec.container, log, clock)
     key = _digest(msgspec.json.encode((code.identity, *ingredients, *filter(None, [python]))))
-    use = _UsageRecord(folder, code.checkout, code.mirror, image.id, Path(python).name)
-    _record(cache, key, use)
+    use = Parts(folder, code.checkout, code.mirror, image.id, Path(python).name)
+    cache_use.record(cache, key, use)
     log.write(f"ready: {_describe(code, f'{spec.container.image}, {image.digest}')}")
     return BuiltEnvironment(
         python=python or interpreter.IN_IMAGE,
@@ -393,15 +342,16 @@ def _venv(
 ) -> str:
     """Return the interpreter of the environment with these packages, building it if missing."""
     python = folder / "bin" / "python"
-    if not python.exists():
-        with build_lock(folder, clock=clock):
-            if not python.exists():
-                shutil.rmtree(folder, ignore_errors=True)
-                with staging_folder(folder) as work:
-                    install_on_host(work, base.path, packages, log, clock, env)
-                    _move(work, folder)
-    add_child_hook(folder)
-    os.utime(folder)
+    with build_lock(folder, clock=clock):
+        if not python.exists():
+            shutil.rmtree(folder, ignore_errors=True)
+            caches = download_caches.shared(folder.parents[1], clock)
+            with staging_folder(folder) as work:
+                install_on_host(work, base.path, packages, log, clock, {**env, **caches})
+                _move(work, folder)
+
+        add_child_hook(folder)
+        os.utime(folder)  # under the lock, so that no removal has begun
     return str(python)
 
 
@@ -428,54 +378,3 @@ def _platform(base: Interpreter) -> tuple[str, ...]:
 
 def _digest(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()[:24]
-
-
-def _record(cache: Path, key: str, use: _UsageRecord) -> None:
-    record = cache / "uses" / f"{key}.json"
-    record.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-    write_atomically(record, msgspec.json.encode(use), is_durable=False)
-
-
-def _read_use(record: Path) -> _UsageRecord:
-    try:
-        return decoding.decode(record.read_bytes(), _UsageRecord)
-    except (OSError, msgspec.DecodeError, msgspec.ValidationError):
-        return _UsageRecord()
-
-
-def _prune_folder(parent: Path, needed: set[str], before: float, clock: Clock) -> list[str]:
-    if not parent.is_dir():
-        return []
-    removed = []
-    for work, target in unfinished_builds(parent):
-        if _DIGEST.match(work.name) and not is_locked(target):
-            shutil.rmtree(work, ignore_errors=True)
-            removed.append(work.name)
-    for folder in sorted(parent.iterdir()):
-        is_finished_build = _DIGEST.match(folder.name) and ".tmp-" not in folder.name
-        if is_finished_build and folder.is_dir() and folder.name not in needed:
-            removed += _remove(folder, _cutoff(folder.name, before), clock)
-    return removed
-
-
-def _cutoff(name: str, before: float) -> float:
-    """Return since when a folder must have been used to stay; `before` applies to most folders."""
-    if name.endswith(projects.SUFFIX):
-        return before + KEEP_UNUSED - KEEP_UNUSED_UPLOAD
-    return before
-
-
-def _remove(folder: Path, before: float, clock: Clock) -> list[str]:
-    """Remove a folder unused since `before`, unless it holds data or a builder uses it now."""
-    with suppress(BuildFailed), build_lock(folder, clock=clock, wait=0.0):
-        if folder.stat().st_mtime < before and not _may_hold_data(folder):
-            gone = folder.with_name(f"{folder.name}.tmp-{os.getpid()}")
-            folder.rename(gone)
-            shutil.rmtree(gone, ignore_errors=True)
-            return [folder.name]
-    return []
-
-
-def _may_hold_data(folder: Path) -> bool:
-    parent = folder.parent
-    return parent.name == "checkouts" and written_copies.may_hold_data(parent.parent, folder.name)

@@ -1,4 +1,4 @@
-"""Answers requests for logs of this host, for edited code files and for unused images.
+"""Answers requests for logs of this host, for edited code files and for `flowctl gc`.
 
 One thread that runs only while there are requests. It has a separate database connection, so that
 it never delays the agent.
@@ -13,8 +13,8 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
-from agentd.containers.image_requests import FindImages, UnusedImages
 from agentd.host import watched_files, written_copies
+from agentd.host.cleaning_requests import CleaningResponse, FindFolders, FindImages
 from agentd.provisioning import codefiles
 from flowctl.base import decoding
 from flowctl.base.system.polling import poll
@@ -48,6 +48,7 @@ class LogServer:
         logs: Path,
         workers: Path,
         find_images: FindImages = lambda _age, _is_removal: [],
+        find_folders: FindFolders = lambda _age, _is_removal: {},
     ) -> None:
         """Take the folder of the logs and the folder of the workers' status files."""
         self._opener = opener
@@ -55,6 +56,7 @@ class LogServer:
         self._logs = logs
         self._workers = workers
         self._find_images = find_images
+        self._find_folders = find_folders
         self._requests: dict[str, Request] = {}
         self._lock = threading.Lock()
         self._is_busy = False
@@ -104,18 +106,21 @@ class LogServer:
             del answers[gone]
         for key, request in requests.items():
             if key not in answers:
-                answers[key] = self._responder(request)
+                answers[key] = self._responder(request, control)
             answers[key].respond(control)
 
-    def _responder(self, request: Request) -> Responder:
+    def _responder(self, request: Request, control: Control) -> Responder:
         from flowctl.services.logs import remote_logs
 
         match request.kind:
             case RequestKind.EDITED_CODE:
                 return EditedCode(request, self._agent, self._workers)
-            case RequestKind.UNUSED_IMAGES:
-                place = remote_logs.place(self._logs)
-                return UnusedImages(request, self._find_images, agent=self._agent, place=place)
+            case RequestKind.UNUSED_IMAGES | RequestKind.UNUSED_CACHES:
+                is_cache = request.kind is RequestKind.UNUSED_CACHES
+                place = remote_logs.place(control.settings.paths.cache if is_cache else self._logs)
+                return CleaningResponse(
+                    request, self._find_images, self._find_folders, agent=self._agent, place=place
+                )
             case _:
                 return remote_logs.LogResponse(request, self._agent, self._logs)
 

@@ -6,6 +6,7 @@ other files holds data that exists nowhere else, so it is reported and not prune
 
 from __future__ import annotations
 
+import functools
 import hashlib
 import logging
 import os
@@ -118,8 +119,13 @@ def may_hold_data(cache: Path, name: str) -> bool:
     if manifest is not None and manifest.is_known:
         return any(_written(folder, manifest))
     if is_kept := any(not path.endswith(".py") for path, _ in _files(folder)):
-        _log.info("%s is from an earlier release; delete it if tasks wrote nothing into it", folder)
+        _mention_once(folder)
     return is_kept
+
+
+@functools.cache
+def _mention_once(folder: Path) -> None:
+    _log.info("%s is from an earlier release; delete it if tasks wrote nothing into it", folder)
 
 
 def forget_removed(cache: Path) -> None:

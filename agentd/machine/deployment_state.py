@@ -401,6 +401,21 @@ def _supersede(state: DeploymentState, worker: WorkerProcess) -> None:
         state.environment_version = None
 
 
+def record_deletion(state: DeploymentState, environment: BuiltEnvironment) -> None:
+    """Have a deleted environment built again, and replace the worker that uses it."""
+    # By identity: a build that has ended since the deletion has an equal result.
+    is_canary = state.canary is not None and state.canary.environment is environment
+    if not (is_canary or state.environment is environment):
+        return
+
+    state.environment_version = None
+    state.rollout = ""
+
+    worker = state.worker
+    if worker and worker.environment and (is_canary or worker.environment.key == environment.key):
+        worker.is_superseded = True
+
+
 def reset_failures(state: DeploymentState) -> None:
     """Forget all failures."""
     state.exits.clear()

@@ -167,6 +167,13 @@ class BuildInputsChanged(Struct, frozen=True):
     version: Version
 
 
+class EnvironmentDeleted(Struct, frozen=True):
+    """A folder of the environment of a deployment, or of its canary, was deleted from the cache."""
+
+    key: Key
+    environment: BuiltEnvironment
+
+
 class Started(Struct, frozen=True):
     """The worker of a deployment was started and registered."""
 
@@ -242,6 +249,7 @@ Input = (
     | BuildFailure
     | CanaryBuild
     | BuildInputsChanged
+    | EnvironmentDeleted
     | Started
     | StartFailed
     | Adopted

@@ -30,6 +30,7 @@ from agentd.machine.deployment_state import (
     WorkerProcess,
     decide,
     delay_retry,
+    record_deletion,
     record_exit,
     set_assignment,
     update_worker,
@@ -46,6 +47,7 @@ from agentd.machine.inputs import (
     Built,
     CanaryBuild,
     DatabaseUnavailable,
+    EnvironmentDeleted,
     Exited,
     IdleRecovered,
     Input,
@@ -230,6 +232,11 @@ class Machine:
         if state and state.version == event.version:
             state.failures = 0
             state.retry_at = 0.0
+
+    @_handle.register
+    def _environment_deleted(self, event: EnvironmentDeleted, now: float) -> None:
+        if state := self.deployments.get(event.key):
+            record_deletion(state, event.environment)
 
     @_handle.register
     def _on_started(self, event: Started, now: float) -> None:

@@ -56,6 +56,15 @@ def reason_in(output: Sequence[str]) -> str:
     return reason
 
 
+def is_unresolved(message: str) -> bool:
+    """Return whether an error says that the indexes have no suitable versions.
+
+    >>> is_unresolved("No solution found: there is no version of acme==2")
+    True
+    """
+    return bool(_NOT_FOUND.search(message))
+
+
 def with_indexes(message: str, origins: Mapping[str, str], indexes: Sequence[str]) -> str:
     """Add to the first line of an error where its package was searched, and how to give a login.
 

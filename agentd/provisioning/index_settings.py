@@ -37,6 +37,7 @@ _HARMLESS = re.compile(
 """Settings of pip that have no effect on what is installed."""
 _FILES = ("cert", "client-cert", "constraint", "find-links")
 """Settings of pip that name files or folders which containers get."""
+_TRUE = ("1", "true", "yes", "on")
 
 
 def is_pypi(index: str) -> bool:
@@ -98,8 +99,27 @@ class IndexSettings:
         return [*default, *extras, *self._pip_locations("find-links")]
 
     @property
+    def is_uv_offline(self) -> bool:
+        """Whether uv may use only its cache and local files."""
+        variable = self._variables.get("UV_OFFLINE", "")
+        return variable.lower() in _TRUE or bool(self._uv.get("offline"))
+
+    @property
+    def uv_link_mode(self) -> str:
+        """How uv gets files from its cache into an environment; empty for its default."""
+        return self._variables.get("UV_LINK_MODE") or str(self._uv_pip.get("link-mode", ""))
+
+    def has_chosen_cache(self, tool: str) -> bool:
+        """Return whether the host names the cache of `pip`, `uv` or `poetry`, or depends on it."""
+        if self._variables.get(f"{tool.upper()}_CACHE_DIR"):
+            return True
+        if tool == "uv":
+            return "cache-dir" in self._uv or self.is_uv_offline
+        return tool == "pip" and "cache-dir" in self._pip
+
+    @property
     def _has_no_index(self) -> bool:
-        return self._pip.get("no-index", "").lower() in ("1", "true", "yes", "on")
+        return self._pip.get("no-index", "").lower() in _TRUE
 
     def connection(self) -> dict[str, str]:
         """Return the variables that give the certificates and the proxy of pip to uv and Poetry."""

@@ -6,14 +6,12 @@ A `Site` is where the tools (uv, pip, Poetry) run: on this host, or in a contain
 
 from __future__ import annotations
 
-import hashlib
 import json
-import os
 import shutil
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from agentd.provisioning import lfs_files, local_packages
+from agentd.provisioning import download_caches, lfs_files, local_packages
 from agentd.provisioning.build_errors import with_indexes
 from agentd.provisioning.build_variables import tokens
 from agentd.provisioning.builds import BuildLog, run
@@ -59,7 +57,8 @@ def on_host(base: str, tools: Path, log: BuildLog, env: Mapping[str, str]) -> Si
 
 def install(site: Site, folder: Path, packages: Packages, log: BuildLog, clock: Clock) -> None:
     """Make `folder` a virtual environment with these packages."""
-    variables = packages.variables.environment() | _private_caches(site, packages.owner)
+    caches = download_caches.private(site.tools.parent, packages.owner, clock)
+    variables = packages.variables.environment() | caches
     tools = Installers(site, folder, variables, log, clock)
     tools.versions |= packages.project.dependencies.tool_versions
     tools.make_environment(is_empty=not packages.needs_tool)
@@ -92,19 +91,6 @@ def add_child_hook(venv: Path) -> None:
         hook = site / "flowctl-children.pth"
         if not hook.exists():
             hook.write_text(_CHILD_HOOK)
-
-
-def _private_caches(site: Site, network: str) -> dict[str, str]:
-    """Return the variables that give a network its own caches.
-
-    Tools take cached files without a login.
-    """
-    if not network:
-        return {}
-    folder = site.tools / hashlib.sha256(f"downloads of {network}".encode()).hexdigest()[:24]
-    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    os.utime(folder)  # it is removed like an environment that is not used
-    return {f"{tool.upper()}_CACHE_DIR": str(folder / tool) for tool in ("pip", "uv", "poetry")}
 
 
 def _mask_origins(site: Path, log: BuildLog) -> None:

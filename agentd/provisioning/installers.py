@@ -18,6 +18,7 @@ from functools import cached_property
 from pathlib import Path
 
 from agentd.provisioning import lfs_files
+from agentd.provisioning.build_errors import is_unresolved
 from agentd.provisioning.builds import BuildLog, build_once, tool_environment
 from agentd.provisioning.index_settings import BEST_MATCH, IndexSettings
 from flowctl.base.clock import Clock
@@ -111,6 +112,24 @@ class Installers:
         """Run a tool with the logins of the build, and return its output."""
         return self._site.run(command, what, {**self._variables, **(variables or {})}, cwd)
 
+    def resolve(
+        self, command: Sequence[str], what: str, variables: Mapping[str, str], cwd: Path
+    ) -> str:
+        """Run uv or Poetry; if it finds no versions, run it again without its copy of the index.
+
+        A version may have been published since that copy was made. pip always checks its copy.
+        """
+        is_uv = Path(command[0]).name == "uv"
+        try:
+            return self.run(command, what, variables, cwd)
+        except BuildFailed as error:
+            if not is_unresolved(error.message) or (is_uv and self.settings.is_uv_offline):
+                raise
+
+        option = "--refresh" if is_uv else "--no-cache"
+        repeated = command if option in command else [*command, option]
+        return self.run(repeated, what, variables, cwd)
+
     @property
     def prefers_uv(self) -> bool:
         """Whether uv, which is faster, installs a list that does not belong to pip."""
@@ -150,7 +169,7 @@ class Installers:
         command = [self.uv, *_UV_INSTALL, "--python", self.python, *arguments]
         # pip fetches the files that a git dependency has in LFS, and uv only if it is told to.
         lfs = {"UV_GIT_LFS": "1"} if self._site.is_host and lfs_files.has_program() else {}
-        self.run(command, INSTALLING, {**lfs, **variables}, cwd)
+        self.resolve(command, INSTALLING, {**lfs, **variables}, cwd)
 
     @cached_property
     def uv(self) -> str:

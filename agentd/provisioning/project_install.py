@@ -167,7 +167,7 @@ class ProjectInstallation:
         common = ["--python", tools.python, "--no-python-downloads", "--no-progress"]
         if not self._dependencies.is_locked:
             (top / "uv.lock").unlink(missing_ok=True)
-            tools.run([tools.uv, "lock", *common], _RESOLVING, variables, top)
+            tools.resolve([tools.uv, "lock", *common], _RESOLVING, variables, top)
         common += ["--frozen", "--no-default-groups", *self._uv_selection()]
         listing = top / "pylock.flowctl.toml"  # its paths start in its folder
         export = [tools.uv, "export", *common, "--quiet", f"--output-file={listing}"]
@@ -250,7 +250,7 @@ class ProjectInstallation:
         top = self._path(self._dependencies.top)
         listing = Path(f"{job}.out")
         try:
-            tools.run([*command, "--no-interaction", "--no-ansi"], what, variables, top)
+            tools.resolve([*command, "--no-interaction", "--no-ansi"], what, variables, top)
         except BuildFailed:
             if listing.exists():
                 self.origins = _indexes(self._select(json.loads(listing.read_bytes())))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import select
 import signal
 import threading
@@ -29,7 +28,6 @@ from flowctl.errors import FlowError
 from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.placement import Assignment
 
-_log = logging.getLogger(__name__)
 BUILDS_AT_ONCE = 2
 
 
@@ -116,14 +114,9 @@ class Builders:
     """Builds environments in threads, a few at a time."""
 
     def __init__(
-        self,
-        build: Callable[[Assignment], BuiltEnvironment],
-        inbox: SimpleQueue[QueueItem],
-        *,
-        prune: Callable[[set[str]], list[str]],
+        self, build: Callable[[Assignment], BuiltEnvironment], inbox: SimpleQueue[QueueItem]
     ) -> None:
         self._build = build
-        self._prune = prune
         self._inbox = inbox
         self._slots = threading.Semaphore(BUILDS_AT_ONCE)
         self._failed: dict[Key, tuple[BuildEnvironment, tuple[object, ...]]] = {}
@@ -154,18 +147,6 @@ class Builders:
                 del self._failed[key]
                 changed.append(BuildInputsChanged(key, command.version))
         return changed
-
-    def prune(self, keep: set[str]) -> None:
-        """Remove unused environments in a separate thread."""
-        threading.Thread(target=self._clean, args=(keep,), name="prune", daemon=True).start()
-
-    def _clean(self, keep: set[str]) -> None:
-        try:
-            removed = self._prune(keep)
-        except (FlowError, OSError) as error:
-            _log.warning("cannot remove unused environments: %s", error)
-        else:
-            _log.info("removed %d unused environments", len(removed))
 
     def _run(self, command: BuildEnvironment | BuildCanary) -> None:
         environment = None

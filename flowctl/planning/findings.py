@@ -14,7 +14,7 @@ from datetime import datetime, timedelta
 from msgspec.structs import replace
 
 from flowctl.base.daemons.systemd import START_AGENT, START_SCHEDULER
-from flowctl.base.text.formatting import age, duration, first_of, plural
+from flowctl.base.text.formatting import age, duration, first_of, plural, size
 from flowctl.model.addresses import (
     QueueName,
     SocketName,
@@ -156,10 +156,21 @@ def of_agent(
         texts.append(f"{count} on agent {agent.name} cannot work: {reasons[0]}")
     for text in texts:
         yield Finding("hosts", Severity.ERROR, text, kind="agent", name=agent.name)
+    if agent.resources.cache_shortage and not agent.resources.is_disk_full:
+        yield _short_disk(agent.name, agent.resources.cache_shortage)
     yield from extension_findings.of_agent(agent)
     yield from written_copies.of_agent(agent.name, agent.resources.written_copies)
     if clock := wrong_clock(agent.resources.clock_offset, agent.name):
         yield clock
+
+
+def _short_disk(agent: str, least_free: int) -> Finding:
+    text = (
+        f"the disk of agent {agent} is short: less than {size(least_free)} is free, "
+        "although its unused caches are removed"
+    )
+    remedy = "free or add disk space, remove unused previews, or move the cache with FLOWCTL_CACHE"
+    return Finding("hosts", Severity.WARNING, text, remedy, kind="agent", name=agent)
 
 
 def wrong_clock(offset: float, agent: str = "") -> Finding | None:

@@ -1,4 +1,4 @@
-"""`gc`: remove expired records and unused images, and set how long each kind of record is kept."""
+"""`gc`: remove expired records, unused images and caches, and set how long records are kept."""
 
 from __future__ import annotations
 
@@ -20,7 +20,8 @@ from flowctl.model.cluster.retention import AGES, OF_NETWORKS, Age, Collected
 from flowctl.output.render.cluster.retention import collection_table
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services.control import Control
-from flowctl.services.maintenance import unused_images
+from flowctl.services.maintenance import host_cleaning
+from flowctl.services.maintenance.host_cleaning import LEAST_AGES
 from flowctl.services.object_names import scope
 from flowctl.services.records import call_changes, retention
 
@@ -37,7 +38,8 @@ Kinds = Annotated[
         metavar="[KIND]...",
         help="calls, events, samples (metrics), trash (purged messages), journal (changes), "
         "values (large values that nothing refers to), "
-        "images (container images unused for two hours); default: all.",
+        "images (container images unused for two hours), "
+        "caches (unused Python environments, checkouts and downloads on the hosts); default: all.",
     ),
 ]
 
@@ -68,15 +70,16 @@ def gc(
     ] = False,
     yes: Yes = False,
 ) -> None:
-    """Remove expired records, unused large values and unused container images now.
+    """Remove expired records, and unused large values, container images and caches now.
 
-    The scheduler removes records every minute, and agents remove images after a week without use.
+    The scheduler removes records every minute. Agents remove images and caches after a week without
+    use, and caches also when the disk gets short; what the previous version needs stays.
     A SQLite file shrinks. Postgres uses the space for new records; VACUUM FULL returns it to the
     disk.
     """
     session = session_of(ctx)
     overrides = dict(_age(setting) for setting in keep or [])
-    seconds(older_than)  # images use it only after the records are removed
+    seconds(older_than)  # the hosts use it only after the records are removed
 
     with session.control() as control:
         if overrides and not (kinds or older_than or dry_run):
@@ -85,7 +88,7 @@ def gc(
 
         check_columns(collection_table((), control.clock.now(), is_done=True), session.flags)
         network = scope(control)
-        has_images = _has_images(kinds or [], older_than, network)
+        of_hosts = _kinds_of_hosts(kinds or [], older_than, network)
         ages = _ages_to_collect(control, kinds or [], older_than, network, overrides)
         if older_than and not dry_run:
             _confirm(session, control, ages, network, yes=yes)
@@ -95,9 +98,9 @@ def gc(
         else:
             _keep_all(session, control, overrides)
             rows = retention.collect_now(control, ages, network)
-        if has_images:
-            rows += _images(
-                session, control, older_than, is_requested=bool(kinds), is_dry_run=dry_run
+        for kind in of_hosts:
+            rows += _clean_hosts(
+                session, control, kind, older_than, is_requested=bool(kinds), is_dry_run=dry_run
             )
         show_table(collection_table(rows, control.clock.now(), is_done=not dry_run), session.flags)
         if not dry_run:
@@ -117,7 +120,7 @@ def _release_space(session: Session, control: Control) -> None:
 def _confirm(
     session: Session, control: Control, ages: list[Age], network: str, *, yes: bool
 ) -> None:
-    """Ask whether to delete these records; images can be pulled again."""
+    """Ask whether to delete these records; images and caches can be fetched again."""
     if ages:
         total = sum(part.count for part in retention.survey(control, ages, network))
         if total and any(retention.ends_keys_early(control, age.kind, age.seconds) for age in ages):
@@ -125,35 +128,49 @@ def _confirm(
         session.confirm(f"Permanently delete {plural(total, 'record')}?", yes=yes)
 
 
-def _has_images(kinds: list[str], older_than: str, network: str) -> bool:
-    """Return whether unused images are to be removed, too."""
+def _kinds_of_hosts(kinds: list[str], older_than: str, network: str) -> list[str]:
+    """Return what the agents are to remove."""
     if not kinds:
-        return not older_than and not network
-    if network and unused_images.KIND in kinds:
+        return [] if older_than or network else list(LEAST_AGES)
+
+    named = [kind for kind in LEAST_AGES if kind in kinds]
+    if network and named:
         raise InvalidInput(
-            "images belong to no network", remedy=f"with a network use {', '.join(OF_NETWORKS)}"
+            f"{named[0]} belong to no network",
+            remedy=f"with a network use {', '.join(OF_NETWORKS)}",
         )
-    return unused_images.KIND in kinds
+    return named
 
 
-def _images(
-    session: Session, control: Control, older_than: str, *, is_requested: bool, is_dry_run: bool
+def _clean_hosts(
+    session: Session,
+    control: Control,
+    kind: str,
+    older_than: str,
+    *,
+    is_requested: bool,
+    is_dry_run: bool,
 ) -> list[Collected]:
-    """Have the agents remove unused images; without `is_requested`, only if an agent can."""
-    if not is_requested and not unused_images.agents(control):
+    """Have the agents remove what is unused; without `is_requested`, only if an agent can."""
+    if not is_requested and not host_cleaning.agents(control, kind):
         return []
-    age = max(seconds(older_than) if older_than else 0.0, unused_images.LEAST_AGE)
+
+    age = max(seconds(older_than) if older_than else 0.0, LEAST_AGES[kind])
     try:
-        unused = unused_images.collect(control, age, is_dry_run=is_dry_run)
+        unused = host_cleaning.collect(control, kind, age, is_dry_run=is_dry_run)
     except Denied:
         if is_requested:
             raise
         return []  # the account is limited to networks, and hosts belong to none
+
     if unused.silent:
-        print_message(session.flags, f"{first_of(unused.silent)} did not report unused images")
-    kind = unused_images.KIND
-    who = control.who
-    return [Collected(kind=kind, older_than=age, who=who, count=unused.count)]
+        print_message(session.flags, f"{first_of(unused.silent)} did not report unused {kind}")
+    for error in unused.errors:
+        print_message(session.flags, f"warning: cannot remove unused {kind} on {error}")
+    if unused.size >= _NOTABLE:
+        outcome = "can be freed" if is_dry_run else "freed"
+        print_message(session.flags, f"{kind}: {size(unused.size)} {outcome} on the hosts")
+    return [Collected(kind=kind, older_than=age, who=control.who, count=unused.count)]
 
 
 def _age(setting: str) -> tuple[str, float]:
@@ -197,7 +214,7 @@ def _ages_to_collect(
 
     `overrides` holds the ages that are not yet stored.
     """
-    records = [kind for kind in kinds if kind != unused_images.KIND]
+    records = [kind for kind in kinds if kind not in LEAST_AGES]
     if kinds and not records:
         return []
     retention.check(records, network)

@@ -17,6 +17,8 @@ class RequestKind(StrEnum):
     """Every agent responds once to a `CodeQuery`."""
     UNUSED_IMAGES = "unused_images"
     """Every agent responds once to an `ImageQuery`."""
+    UNUSED_CACHES = "unused_caches"
+    """Every agent responds once to a `CacheQuery`."""
     RECEIVED_MESSAGES = "held_messages"
     """Every worker stores its messages for a backup, and responds once; the body is empty."""
     QUEUE = "queue"
@@ -25,7 +27,12 @@ class RequestKind(StrEnum):
     """The leading scheduler accepts a `ChannelQuery`, sends test messages and responds."""
 
 
-FOR_AGENTS = (RequestKind.LOGS, RequestKind.EDITED_CODE, RequestKind.UNUSED_IMAGES)
+FOR_AGENTS = (
+    RequestKind.LOGS,
+    RequestKind.EDITED_CODE,
+    RequestKind.UNUSED_IMAGES,
+    RequestKind.UNUSED_CACHES,
+)
 
 
 class Request(Struct, frozen=True, kw_only=True):
@@ -53,3 +60,9 @@ class ImageQuery(Struct, frozen=True):
     """Which container images a host has not used for so many seconds."""
 
     images_unused_for: float = 0.0
+
+
+class CacheQuery(Struct, frozen=True):
+    """Which folders of its cache a host has not used for so many seconds."""
+
+    folders_unused_for: float = 0.0

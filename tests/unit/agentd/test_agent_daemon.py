@@ -31,7 +31,7 @@ def test_every_new_assignment_listing_notifies_workers() -> None:
         machine,
         worker_processes,
         state_sync=state_sync,
-        builders=Builders(nobody, inbox, prune=nobody),
+        builders=Builders(nobody, inbox),
         watcher=nobody,
         inbox=inbox,
         clock=SystemClock(),
@@ -59,7 +59,7 @@ def test_worker_that_exits_before_being_watched_counts_as_started() -> None:
         lookout=Lookout(SystemClock()),
     )
     machine = Machine("h1", jitter=lambda: 1.0)
-    builders = Builders(lambda _: SITE, SimpleQueue(), prune=lambda _: [])
+    builders = Builders(lambda _: SITE, SimpleQueue())
     daemon = Daemon(
         machine, worker_processes, state_sync=others, builders=builders, watcher=watcher, inbox=inbox,
         clock=SystemClock(),

@@ -48,7 +48,7 @@ def test_a_folder_that_appears_corrects_the_build_that_missed_it(tmp_path: Path)
             raise BuildFailed("no such folder")
         return BuiltEnvironment(python="/env/bin/python")
 
-    builders = Builders(build, results, prune=lambda _: [])
+    builders = Builders(build, results)
     source = Source(kind=SourceKind.PATH, path=str(folder), module="job")
     desired = make_assignment()
     spec = replace(desired.processor.spec, source=source)
@@ -71,7 +71,7 @@ def test_a_failed_build_of_a_removed_deployment_is_forgotten() -> None:
     def build(_: Assignment) -> BuiltEnvironment:
         raise BuildFailed("no such folder")
 
-    builders = Builders(build, events, prune=lambda _: [])
+    builders = Builders(build, events)
     builders.build(BuildEnvironment(KEY, Version(1, 0), make_assignment()))
     events.get(timeout=TIMEOUT)
     assert builders.has_failed

@@ -32,13 +32,9 @@ ORDER = BuildEnvironment(KEY, Version(1, 0), make_assignment())
 SITE = BuiltEnvironment(python="/env/bin/python")
 
 
-def _prune(keep: set[str]) -> list[str]:
-    return []
-
-
 def _order(build: object) -> object:
     events: SimpleQueue[QueueItem] = SimpleQueue()
-    Builders(build, events, prune=_prune).build(ORDER)  # type: ignore[arg-type]
+    Builders(build, events).build(ORDER)  # type: ignore[arg-type]
     answer = events.get(timeout=TIMEOUT)
     for thread in threading.enumerate():
         if thread.name.startswith("build "):
@@ -82,7 +78,7 @@ def test_concurrent_builds_are_limited() -> None:
         running.pop()
         return SITE
 
-    builders = Builders(build, events, prune=_prune)
+    builders = Builders(build, events)
     for _ in range(5):
         builders.build(ORDER)
     for _ in range(BUILDS_AT_ONCE):
@@ -91,27 +87,6 @@ def test_concurrent_builds_are_limited() -> None:
     for _ in range(5):
         events.get(timeout=TIMEOUT)
     assert max(most) == BUILDS_AT_ONCE
-
-
-@pytest.mark.parametrize("broken", [False, True])
-def test_old_environments_are_removed_or_stay(
-    broken: bool, caplog: pytest.LogCaptureFixture
-) -> None:
-    requests: SimpleQueue[set[str]] = SimpleQueue()
-
-    def prune(keep: set[str]) -> list[str]:
-        requests.put(keep)
-        if broken:
-            raise PermissionError("not yours")
-        return ["old"]
-
-    caplog.set_level("INFO")
-    Builders(lambda _: SITE, SimpleQueue(), prune=prune).prune({"k1"})
-    assert requests.get(timeout=TIMEOUT) == {"k1"}
-    for thread in threading.enumerate():
-        if thread.name == "prune":
-            thread.join(TIMEOUT)
-    assert ("not yours" if broken else "removed 1") in caplog.text
 
 
 def test_exits_and_signals_arrive_in_one_queue(tmp_path: Path) -> None:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import os
 import time
-from functools import partial
 from pathlib import Path
 
 import pytest
 
-from agentd.environments import unused_images
+from agentd.host.cache_cleaning import Cleaning
+from flowctl.base.clock import SystemClock
 from flowctl.base.config.settings import Settings, load
 
 HOUR = 3600.0
@@ -36,7 +36,10 @@ def settings(tmp_path: Path) -> Settings:
 
 
 def test_images_that_nothing_needs_are_removed(settings: Settings) -> None:
-    find = partial(unused_images, keep=lambda: {"key-mine"}, settings=settings)
+    def find(age: float, is_removal: bool) -> list[str]:
+        cleaning = Cleaning(settings.paths.cache, {"key-mine"}, SystemClock())
+        return cleaning.remove_images(age, is_dry_run=not is_removal)
+
     images = settings.paths.cache / "images"
     assert find(2 * HOUR, False) == ["unused"]
     assert (images / "unused.json").exists()

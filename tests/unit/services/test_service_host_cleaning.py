@@ -1,4 +1,4 @@
-"""`flowctl gc` has the agents remove unused images; other requests only list them."""
+"""`flowctl gc` has the agents remove unused images and caches; other requests only list them."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ from flowctl.model.cluster.fleet import Resources
 from flowctl.model.cluster.requests import FOR_AGENTS, ImageQuery, Request, RequestKind
 from flowctl.model.states import Desired
 from flowctl.services.control import Control, open_control
-from flowctl.services.maintenance import unused_images
+from flowctl.services.maintenance import host_cleaning
+from flowctl.services.maintenance.host_cleaning import CACHES, IMAGES, LEAST_AGES
 from tests.support import stores
 from tests.support.cluster import until
 from tests.support.command import Command
@@ -26,7 +27,7 @@ Requests = list[tuple[str, float, bool]]
 
 
 def beat(control: Control, name: str, engine: str = "podman") -> None:
-    stores.beat(control.store, name, resources=Resources(container_engine=engine))
+    stores.beat(control.store, name, resources=Resources(container_engine=engine, cache_shortage=0))
 
 
 @contextmanager
@@ -51,22 +52,32 @@ def poll_requests(
 
 
 @contextmanager
-def agent(control: Control, name: str, images: list[str], requests: Requests) -> Iterator[None]:
-    """Run an agent whose host has these unused images."""
+def agent(
+    control: Control, name: str, images: list[str], requests: Requests
+) -> Iterator[list[str]]:
+    """Run an agent whose host has these unused images; yield its unused folders."""
+    folders = ["venvs/old"]
 
     def find(age: float, is_removal: bool) -> list[str]:
         requests.append((name, age, is_removal))
         return images
+
+    def find_folders(_age: float, is_removal: bool) -> dict[str, int]:
+        if "broken" in images:
+            raise PermissionError("not yours")
+        if is_removal:
+            folders.clear()
+        return {"venvs/old": 3 << 20}
 
     beat(control, name)
     logs = control.settings.paths.logs / name
     logs.mkdir()
     server = LogServer(
         lambda: open_control(control.settings, name=name), name, logs=logs, workers=logs,
-        find_images=find,
+        find_images=find, find_folders=find_folders,
     )  # fmt: skip
     with poll_requests(control, lambda requests, _: server.set_requests(requests)):
-        yield
+        yield folders
 
 
 @pytest.mark.slow
@@ -75,11 +86,11 @@ def test_all_agents_with_an_engine_remove_their_images(control: Control) -> None
     beat(control, "h3", engine="")
     with agent(control, "h1", ["a", "b"], requests), agent(control, "h2", ["a"], requests):
         control.store.fleet.request_agent("h2", Desired.PAUSED)
-        assert unused_images.collect(control, WEEK) == unused_images.Unused(count=3)
+        assert host_cleaning.collect(control, IMAGES, WEEK) == host_cleaning.Unused(count=3)
         assert sorted(requests) == [("h1", WEEK, True), ("h2", WEEK, True)]
         requests.clear()
-        assert unused_images.collect(control, 1.0, is_dry_run=True).count == 3
-        least = unused_images.LEAST_AGE
+        assert host_cleaning.collect(control, IMAGES, 1.0, is_dry_run=True).count == 3
+        least = LEAST_AGES[IMAGES]
         assert sorted(requests) == [("h1", least, False), ("h2", least, False)]
     assert control.store.retention.ages() == []
 
@@ -92,16 +103,16 @@ def test_a_request_without_an_order_removes_nothing(control: Control) -> None:
         made = stores.add_request(control.store, RequestKind.UNUSED_IMAGES, body)
         (response,) = until(lambda: control.store.requests.take(made), "an answer")
         control.store.requests.end(made, RequestKind.UNUSED_IMAGES)
-    assert decoding.decode(response, unused_images.ImagesAnswer).images == ("a",)
+    assert decoding.decode(response, host_cleaning.CleaningAnswer).images == ("a",)
     assert requests == [("h1", WEEK, False)]
 
 
 def test_agents_that_do_not_respond_are_named(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(unused_images, "ANSWER_TIMEOUT", 0.1)
+    monkeypatch.setattr(host_cleaning, "ANSWER_TIMEOUT", 0.1)
     beat(control, "h1")
-    assert unused_images.collect(control, WEEK) == unused_images.Unused(silent=("h1",))
+    assert host_cleaning.collect(control, IMAGES, WEEK) == host_cleaning.Unused(silent=("h1",))
 
 
 @pytest.mark.slow
@@ -112,10 +123,33 @@ def test_gc_shows_how_many_images_were_removed(control: Control) -> None:
     requests: Requests = []
     with agent(control, "h1", ["a", "b"], requests):
         rows = flowctl.ok("gc", "-o", "json").json["items"]
-        assert [row["kind"] for row in rows] == [*records, "images"]
+        assert [row["kind"] for row in rows] == [*records, "images", "caches"]
         (row,) = flowctl.ok("gc", "images", "--older-than", "7d", "-o", "json").json["items"]
         assert (row["kind"], row["older_than"], row["count"]) == ("images", WEEK, 2)
         flowctl.ok("gc", "--older-than", "7d", "-y")
         flowctl.ok("gc", "-n", "shop")
-    assert requests == [("h1", unused_images.LEAST_AGE, True), ("h1", WEEK, True)]
+    assert requests == [("h1", LEAST_AGES[IMAGES], True), ("h1", WEEK, True)]
     assert "images belong to no network" in flowctl("gc", "images", "-n", "shop").err
+
+
+@pytest.mark.slow
+def test_gc_removes_the_caches_of_all_agents_that_can(control: Control) -> None:
+    flowctl = Command(control.settings.paths.data.parent)
+    stores.beat(control.store, "earlier", resources=Resources())
+    with (
+        agent(control, "h1", [], []) as first,
+        agent(control, "h2", [], []) as second,
+        agent(control, "h3", ["broken"], []),
+    ):
+        listed = flowctl.ok("gc", "caches", "--dry-run", "-o", "json")
+        assert first == second == ["venvs/old"]
+        removed = flowctl.ok("gc", "caches", "-o", "json")
+        assert first == second == []
+
+    for result in (listed, removed):  # the agents share one cache
+        assert [(row["kind"], row["count"]) for row in result.json["items"]] == [(CACHES, 1)]
+        assert "earlier did not report unused caches" in result.err
+        assert "cannot remove unused caches on h3: not yours" in result.err
+    assert "3 MiB can be freed" in listed.err
+    assert "3 MiB freed" in removed.err
+    assert "caches belong to no network" in flowctl("gc", "caches", "-n", "shop").err
