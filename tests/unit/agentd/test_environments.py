@@ -283,7 +283,8 @@ def test_pruning_keeps_used_and_recent_entries(settings: Settings, package: str)
     half.mkdir()
     assert prune(set(), settings=settings) == [f"{24 * 'a'}.tmp-1"]
     later = Later(timedelta(days=8))
-    assert prune({built.key}, settings=settings, clock=later) == []
+    (downloads,) = (settings.paths.cache / "downloads").glob("[!.]*")
+    assert prune({built.key}, settings=settings, clock=later) == [downloads.name]
     assert prune(set(), settings=settings, clock=later) == []  # an agent that shares the cache
     assert Path(built.python).exists()
     later = Later(timedelta(days=16))
