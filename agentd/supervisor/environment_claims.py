@@ -77,8 +77,8 @@ class EnvironmentClaims:
         inodes: dict[str, int] = {}
         for key, state in states.items():
             claims = self.claims.deployments.get(str(key), DeploymentClaims())
-            is_built = state.environment_version == state.version and not state.must_stop
-            for environment in _wanted(state) if is_built else ():
+            is_built = state.environment_version == state.version
+            for environment in _desired(state) if is_built else ():
                 claim = claims.environments.get(environment.key)
                 folders = claim.folders if claim else {}
                 inodes |= {path: self._inode(path) for path in folders.keys() - inodes.keys()}
@@ -91,7 +91,7 @@ class EnvironmentClaims:
 
         # A recovered worker is registered with its first environment, which it may have left.
         is_doubtful = state.outdated and worker and worker.environment is state.environment
-        for environment in () if is_doubtful and claims.environments else _wanted(state):
+        for environment in () if is_doubtful and claims.environments else _desired(state):
             if environment.key not in claims.environments:
                 claims.environments[environment.key] = Claim(folders=self._folders(environment))
 
@@ -99,7 +99,7 @@ class EnvironmentClaims:
         if current and current.key in claims.environments and [current.key] != claims.versions[-1:]:
             claims.versions = [*claims.versions[-1:], current.key]
 
-        active = [*_wanted(state), worker and worker.environment]
+        active = [*_desired(state), worker and worker.environment]
         active_keys = {environment.key for environment in active if environment}
         for key, claim in list(claims.environments.items()):
             if key in active_keys or (deployment, key) in self._built:
@@ -123,10 +123,10 @@ class EnvironmentClaims:
         return 0
 
 
-def _wanted(state: DeploymentState) -> list[BuiltEnvironment]:
+def _desired(state: DeploymentState) -> list[BuiltEnvironment]:
     """Return the environments of the latest built version and of the canary."""
     canary = state.canary
-    return list(filter(None, (state.environment, canary and canary.environment)))
+    return list(filter(None, (state.environment, canary.environment if canary else None)))
 
 
 def _executor_pids(state: DeploymentState) -> tuple[int, ...]:

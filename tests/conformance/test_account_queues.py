@@ -234,6 +234,7 @@ def test_agents_send_no_logs_of_daemons_to_accounts_of_some_networks(
         (RequestKind.LOGS, '{"code_of": "shop"}'),
         (RequestKind.EDITED_CODE, '{"network": "shop", "code_of": "orders"}'),
         (RequestKind.UNUSED_IMAGES, '{"images_unused_for": 1}'),
+        (RequestKind.UNUSED_CACHES, '{"folders_unused_for": 1}'),
     ],
 )
 def test_an_account_of_some_networks_requests_nothing_of_others(

@@ -7,6 +7,8 @@ administrators can do. The agent reads that permission with `permitted_age`.
 
 from __future__ import annotations
 
+from datetime import timedelta
+
 from msgspec import Struct
 
 from flowctl.model.cluster.fleet import Agent
@@ -25,6 +27,7 @@ Images stay longer, since a running build does not claim its image.
 """
 ANSWER_TIMEOUT = 60.0
 """Seconds to wait for the agents, which do the removal meanwhile."""
+_LONGEST_SILENCE = timedelta(minutes=2)
 _ANSWERING = frozenset({AgentStatus.RUNNING, AgentStatus.DRAINING})
 
 
@@ -70,12 +73,7 @@ def collect(control: Control, kind: str, age: float, *, is_dry_run: bool = False
         Denied: the user may not do this on all hosts.
     """
     running = agents(control, kind)
-    # An agent of an earlier release would never answer a request for caches.
-    queried = {
-        agent.name
-        for agent in running
-        if kind == IMAGES or agent.resources.cache_shortage is not None
-    }
+    queried = {agent.name for agent in running if _can_answer(control, agent, kind)}
     age = max(age, LEAST_AGES[kind])
     answers = _request(control, kind, age, queried, is_dry_run=is_dry_run) if queried else []
 
@@ -98,6 +96,12 @@ def permitted_age(control: Control, kind: str, request: str) -> float:
     """Return the age of the things to remove; 0 if no administrator permitted this request."""
     ages = {age.kind: age.seconds for age in control.store.retention.ages()}
     return ages.get(_permission_kind(kind, request), 0.0)
+
+
+def _can_answer(control: Control, agent: Agent, kind: str) -> bool:
+    """Return whether an agent knows the request and is alive; only a scheduler marks it as lost."""
+    is_alive = control.clock.now() - agent.heartbeat_at < _LONGEST_SILENCE
+    return is_alive and (kind == IMAGES or agent.resources.cache_shortage is not None)
 
 
 def _request(
