@@ -79,6 +79,11 @@ class Resources(Struct, frozen=True, kw_only=True):
     """Seconds between the heartbeats of the agent."""
     users: TaskUsers | None = None
     """None if the agent is too old to report them."""
+    cache_shortage: int | None = None
+    """The free bytes that the disk of the cache stays below, although the agent has cleaned it.
+
+    0 if it has more; None if the agent is too old to clean its cache.
+    """
 
     @property
     def health_problem(self) -> str:
