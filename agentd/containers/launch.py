@@ -29,10 +29,11 @@ from agentd.execution.launch import PROGRAM, START, open_connections
 from agentd.runtime.process import TOKEN_VARIABLE
 from agentd.system import linux
 from flowctl.base.system import procfs
+from flowctl.base.system.process_groups import KILL_SIGNAL
 
 log = logging.getLogger(__name__)
 
-_KILLED = -int(signal.SIGKILL)
+_KILLED = -KILL_SIGNAL
 _STATUS_SECONDS = 1.0
 """Maximum time to wait for the exit status of an executor that has closed its connection."""
 _END_SECONDS = 5.0

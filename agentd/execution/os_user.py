@@ -6,9 +6,7 @@ have the capabilities to change its user and to handle files and processes of ot
 
 from __future__ import annotations
 
-import fcntl
 import os
-import pwd
 import shutil
 import stat
 import tempfile
@@ -19,7 +17,8 @@ from functools import cache
 from pathlib import Path
 
 from flowctl.base.config.settings import Settings
-from flowctl.base.system import procfs
+from flowctl.base.system import file_locks, procfs
+from flowctl.base.system.users import find_account, own_account, own_id
 from flowctl.errors import Denied, Misconfigured
 from flowctl.model.cluster.task_users import TaskUsers
 from flowctl.model.networks.flow import ProcessorSpec
@@ -79,10 +78,8 @@ def task_users(settings: Settings) -> TaskUsers:
     Raises:
         Misconfigured: it requires `run_as`, but could run no code, or code with its own rights.
     """
-    try:
-        own = pwd.getpwuid(os.geteuid()).pw_name
-    except KeyError:
-        own = ""
+    account = own_account()
+    own = account.name if account else ""
     allowed = settings.allowed_users
     if settings.require_run_as and (not allowed or {own, "root"}.intersection(allowed)):
         raise Misconfigured(
@@ -102,11 +99,8 @@ def find_user(spec: ProcessorSpec, users: TaskUsers) -> OsUser | None:
     name = users.user_of(spec)
     if not name and not users.is_required:
         return None
-    try:
-        entry = pwd.getpwnam(name)
-    except KeyError:
-        entry = None
-    is_own = entry is not None and entry.pw_uid == os.geteuid()
+    entry = find_account(name)
+    is_own = entry is not None and entry.uid == own_id()
     if is_own and not users.is_required:
         return None
     if is_own or not users.accepts(spec):
@@ -121,11 +115,11 @@ def find_user(spec: ProcessorSpec, users: TaskUsers) -> OsUser | None:
         )
     return OsUser(
         name=name,
-        uid=entry.pw_uid,
-        gid=entry.pw_gid,
-        groups=tuple(os.getgrouplist(name, entry.pw_gid)),
-        home=entry.pw_dir,
-        shell=entry.pw_shell,
+        uid=entry.uid,
+        gid=entry.gid,
+        groups=tuple(os.getgrouplist(name, entry.gid)),
+        home=entry.home,
+        shell=entry.shell,
     )
 
 
@@ -196,7 +190,7 @@ def make_scratch(user: OsUser, token: str) -> Path:
     top = _scratch(token)
     top.mkdir(exist_ok=True)
     status = top.lstat()
-    if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.geteuid():
+    if not stat.S_ISDIR(status.st_mode) or status.st_uid != own_id():
         raise Denied(f"{top} belongs to another user", remedy="remove it")
     top.chmod(0o711)  # only now: it could have been a link
     _hold(top)
@@ -211,7 +205,7 @@ def make_scratch(user: OsUser, token: str) -> Path:
 def _hold(top: Path) -> int:
     """Lock a folder as long as this process runs: systemd-tmpfiles deletes old files in others."""
     number = os.open(top, os.O_RDONLY | os.O_DIRECTORY)
-    fcntl.flock(number, fcntl.LOCK_SH)
+    file_locks.lock(number, is_shared=True)
     return number
 
 

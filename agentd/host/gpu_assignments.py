@@ -9,7 +9,6 @@ whichever process is killed, and after a restart of the agent.
 
 from __future__ import annotations
 
-import fcntl
 import os
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
@@ -21,6 +20,7 @@ import msgspec
 
 from agentd.execution.launch import is_marked
 from flowctl.base import decoding
+from flowctl.base.system import file_locks
 from flowctl.base.system.files import write_atomically
 from flowctl.base.system.processes import command_lines
 
@@ -175,14 +175,8 @@ def _uses(folder: Path) -> Path:
 @contextmanager
 def _try_lock(folder: Path) -> Iterator[bool]:
     """Exclude other workers for a `with` block; false if one holds the lock, as none may wait."""
-    number = os.open(_uses(folder) / _LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    number = os.open(_uses(folder) / _LOCK, os.O_RDWR | os.O_CREAT, 0o600)
     try:
-        try:
-            fcntl.flock(number, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            is_locked = False
-        else:
-            is_locked = True
-        yield is_locked
+        yield file_locks.try_lock(number)
     finally:
         os.close(number)

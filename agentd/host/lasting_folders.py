@@ -8,11 +8,12 @@ created again.
 from __future__ import annotations
 
 import os
-import pwd
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from flowctl.base.system.files import link_if_allowed
+from flowctl.base.system.users import find_account
 from flowctl.errors import NotFound, SchemaMismatch, StateUnavailable
 from flowctl.portable.tasks.lasting_folder import IN_HOME
 from flowctl.services.control import Control
@@ -50,9 +51,7 @@ def prepare(control: Control, network: str) -> str:
 def networks_with_files(data: Path, users: Sequence[str]) -> tuple[str, ...]:
     """Return the networks with files in their folder, here or in the home of one of `users`."""
     tops = [data / FOLDER]
-    for user in users:
-        with suppress(KeyError):
-            tops.append(Path(pwd.getpwnam(user).pw_dir, IN_HOME))
+    tops += [Path(account.home, IN_HOME) for account in map(find_account, users) if account]
     links = sorted((data / FOLDER / _NAMES).glob("*"))
     folders = {link.name: link.resolve().name for link in links}
     return tuple(
@@ -92,4 +91,4 @@ def _link(link: Path, folder: Path) -> None:
             if (other.readlink().name == folder.name) != (other == link):
                 other.unlink()
     with suppress(FileExistsError):
-        link.symlink_to(Path("..", folder.name))
+        link_if_allowed(link, Path("..", folder.name))

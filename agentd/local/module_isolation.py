@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from agentd.execution.launch import clean_environment
+from flowctl.base.system.programs import package_folders, system_variables
 from flowctl.portable.django import loading as django
 
 _TERMINAL = ("TERM", "COLORTERM", "PYTHON", "LINES", "COLUMNS")
@@ -48,6 +49,7 @@ class ModuleSwitcher:
         self._path = list(sys.path)
         self._common = set(sys.modules)
         self._environment = dict(os.environ)
+        self._of_system = system_variables()
         self._context: ProcessorContext | None = None
         self._shared: dict[tuple[str, ...], dict[str, types.ModuleType]] = {}
         """Modules by their sources; a process registers Django models and Celery handlers once."""
@@ -81,13 +83,11 @@ class ModuleSwitcher:
 
     def _visible(self) -> dict[str, str]:
         kept = {k: v for k, v in self._environment.items() if k.startswith(_TERMINAL)}
-        return clean_environment(self._environment) | kept
+        return self._of_system | clean_environment(self._environment) | kept
 
 
 def packages_of(python: str, base: Sequence[str]) -> tuple[str, ...]:
     """Return the folder of the packages of an environment; none for `base`."""
     if python in base:
         return ()
-    return tuple(
-        str(path) for path in Path(python).parent.parent.glob("lib/python3*/site-packages")
-    )
+    return tuple(map(str, package_folders(Path(python).parent.parent)))

@@ -10,7 +10,7 @@ import sys
 import threading
 import types
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from functools import partial
 from math import ceil, inf
@@ -30,7 +30,7 @@ from agentd.local.module_isolation import ModuleSwitcher, ProcessorContext, pack
 from agentd.local.shared_process import SharedPython, SharedSwitcher, installed_for_code
 from agentd.machine.inputs import BuiltEnvironment
 from agentd.provisioning.interpreters import own_interpreter
-from agentd.runtime import failures, main, values
+from agentd.runtime import failures, main, system, values
 from agentd.runtime.console import Console, flush
 from agentd.runtime.exception_groups import ungrouped
 from agentd.runtime.functions import Python
@@ -48,6 +48,9 @@ from agentd.worker.executors.outcomes import from_timeout, handle_frame, take_ou
 from agentd.worker.executors.value_folder import ValueFolder
 from agentd.worker.intake.triage import Triage
 from flowctl.base.clock import SystemClock
+from flowctl.base.system import platforms
+from flowctl.base.system.files import read_at
+from flowctl.base.system.programs import base_python
 from flowctl.errors import Refused
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.cluster.fleet import Deployment
@@ -121,7 +124,7 @@ class RecordingConsole(PassthroughConsole):
         """Read the output of the call."""
         flush(sys.stdout, sys.stderr)
         size = os.fstat(1).st_size - self._start
-        self.text = os.pread(1, size, self._start).decode(errors="replace")
+        self.text = read_at(1, size, self._start).decode(errors="replace")
 
 
 @dataclass(slots=True)
@@ -275,6 +278,8 @@ def load_apart(
 
     For errors, see `load_runners`.
     """
+    platforms.require_linux("a comparison runs", remedy="run it on a host, or in CI")
+
     (processor,) = (
         candidate for candidate in control.store.flows.processors(network) if candidate.name == name
     )
@@ -306,6 +311,12 @@ def _triage(control: Control, assignment: Assignment, identity: Identity) -> Tri
 def _build(control: Control, assignment: Assignment, *, is_shared: bool) -> BuiltEnvironment:
     """Build an environment, unless that of the test has all that the processor needs."""
     spec = assignment.processor.spec
+    if spec.container.image or spec.source.kind is SourceKind.COMMAND:
+        platforms.require_linux(
+            f"processor {spec.name} has a container or a command; local runs start these",
+            remedy="apply it to a cluster",
+        )
+
     has_needs = spec.source.has_checkout or spec.requirements or spec.python or spec.container.image
     if has_needs or not is_shared:
         return build(assignment, settings=control.settings, clock=control.clock)
@@ -385,7 +396,7 @@ def _installed(
 def _needs_process(identity: Identity) -> bool:
     """Return whether code cannot run in this process: it has a container or another Python."""
     own_python = Path(own_interpreter().path).resolve()
-    return bool(identity.image) or Path(identity.python).resolve() != own_python
+    return bool(identity.image) or base_python(Path(identity.python)) != own_python
 
 
 def _context(assignment: Assignment, identity: Identity) -> ProcessorContext:
@@ -433,6 +444,10 @@ def _load(
     python: Callable[[dict[str, Any]], Python],
 ) -> tuple[Python | Command | ContainedCode, tuple[Task, ...]]:
     if _needs_process(identity):
+        platforms.require_linux(
+            f"processor {assignment.processor.name} needs another Python; local runs start one",
+            remedy="install flowctl for the Python of the project",
+        )
         contained = ContainedCode(assignment, identity, control.clock)
         return contained, contained.tasks
     setup = setup_of(assignment, identity)
@@ -472,16 +487,14 @@ def _interrupt_after(seconds: float, wire: Wire) -> Iterator[None]:
     if threading.current_thread() is not threading.main_thread():
         yield
         return
-    numbers = (signal.SIGTERM, signal.SIGALRM) if seconds else (signal.SIGTERM,)
-    before = [signal.signal(number, partial(_interrupt, wire)) for number in numbers]
-    timer = signal.setitimer(signal.ITIMER_REAL, seconds, GRACE) if seconds else (0.0, 0.0)
+
+    handler = partial(_interrupt, wire)
+    before = signal.signal(signal.SIGTERM, handler)
     try:
-        yield
+        with system.alarm(seconds, GRACE, handler) if seconds else nullcontext():
+            yield
     finally:
-        if seconds:
-            signal.setitimer(signal.ITIMER_REAL, *timer)  # a test may have its own
-        for number, handler in zip(numbers, before, strict=True):
-            signal.signal(number, handler)
+        signal.signal(signal.SIGTERM, before)
 
 
 def _ignored_settings(assignment: Assignment, *, has_executor: bool) -> list[str]:

@@ -7,23 +7,23 @@ of the lock may delete what a dead builder left behind.
 
 from __future__ import annotations
 
-import fcntl
 import os
 import re
-import resource
 import shutil
-import signal
 import subprocess
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from threading import Event, Timer
 from typing import NamedTuple
 
 from agentd.provisioning.build_errors import reason_in
+from agentd.system.limits import limit_file_size
 from flowctl.base.clock import Clock
+from flowctl.base.system import file_locks, process_groups
 from flowctl.base.system.files import sync_folder
 from flowctl.base.system.polling import poll
+from flowctl.base.system.programs import system_variables
 from flowctl.errors import BuildFailed
 
 WAIT_SECONDS = 1800.0
@@ -99,7 +99,7 @@ class BuildLog:
     @contextmanager
     def writer(self) -> Iterator[Callable[[str], None]]:
         """Return a function that adds lines."""
-        with self.path.open("a", buffering=1, errors="backslashreplace") as file:
+        with self.path.open("a", buffering=1, encoding="utf-8", errors="backslashreplace") as file:
             yield lambda line: print(self.redact(line.rstrip()), file=file)
 
     def redact(self, text: str) -> str:
@@ -140,25 +140,25 @@ def run(  # noqa: PLR0913
             stderr=subprocess.STDOUT,
             cwd=cwd,
             env=tool_environment() | dict(env or {}),
-            start_new_session=True,
-            text=True,
+            encoding="utf-8",
             errors="backslashreplace",
             user=user.uid if user else None,
             group=user.gid if user else None,
             extra_groups=user.groups if user else None,
+            **process_groups.SEPARATE,
         )
     except OSError as error:
         absent = isinstance(error, FileNotFoundError)
         why = "it is not installed on this host" if absent else error.strerror
         raise log.fail(f"{what}: {command[0]} cannot be run: {why}") from error
     if user is None:  # only that user may limit its processes
-        _limit_file_size(process.pid, max_file_size)
+        limit_file_size(process.pid, max_file_size)
     return _follow(process, what, log, timeout, is_logged=is_logged)
 
 
 def tool_environment() -> dict[str, str]:
     """Return the variables for git and installers: no credentials, since they run foreign code."""
-    return {
+    return system_variables() | {
         name: value
         for name, value in os.environ.items()
         if name in TOOLS or name.startswith(PREFIXES) or name.lower() in PROXIES
@@ -173,7 +173,7 @@ def build_lock(target: Path, *, clock: Clock, wait: float = WAIT_SECONDS) -> Ite
         BuildFailed: another one held the lock all the time.
     """
     target.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-    number = os.open(_lock_of(target), os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    number = os.open(_lock_of(target), os.O_RDWR | os.O_CREAT, 0o600)
     try:
         _lock(number, target, clock, wait)
         _remove_leftovers(target)
@@ -185,16 +185,13 @@ def build_lock(target: Path, *, clock: Clock, wait: float = WAIT_SECONDS) -> Ite
 def is_locked(target: Path) -> bool:
     """Return whether a builder works on `target` now."""
     try:
-        number = os.open(_lock_of(target), os.O_RDWR | os.O_CLOEXEC)
+        number = os.open(_lock_of(target), os.O_RDWR)
     except FileNotFoundError:
         return False
     try:
-        fcntl.flock(number, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return True
+        return not file_locks.try_lock(number)
     finally:
         os.close(number)
-    return False
 
 
 @contextmanager
@@ -270,17 +267,9 @@ def _explain(lines: list[str], log: BuildLog) -> str:
     return reason if end in ("", reason) else f"{reason}\n{end}"
 
 
-def _limit_file_size(pid: int, size: int) -> None:
-    hard = resource.getrlimit(resource.RLIMIT_FSIZE)[1]
-    most = size if hard == resource.RLIM_INFINITY else min(size, hard)
-    with suppress(ProcessLookupError):  # it has ended already
-        resource.prlimit(pid, resource.RLIMIT_FSIZE, (most, most))
-
-
 def _stop(process: subprocess.Popen[str], late: Event) -> None:
     late.set()
-    with suppress(ProcessLookupError):
-        os.killpg(process.pid, signal.SIGKILL)
+    process_groups.kill(process)
 
 
 def _lock_of(target: Path) -> Path:
@@ -289,8 +278,7 @@ def _lock_of(target: Path) -> Path:
 
 def _lock(number: int, target: Path, clock: Clock, wait: float) -> None:
     for _ in poll(0.05, timeout=wait, clock=clock):
-        with suppress(BlockingIOError):
-            fcntl.flock(number, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        if file_locks.try_lock(number):
             return
     raise BuildFailed(
         f"another process has been building {target} for {wait:g} s",

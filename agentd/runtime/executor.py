@@ -33,7 +33,7 @@ if __name__ == "__main__":
         load("process").activate_environment()
         load("authoring").provide_flowctl()
         _discovery = importlib.import_module("flowctl.portable.applications.discovery")
-        _discovery.main(load("process").peak_memory, *sys.argv[2:])
+        _discovery.main(load("process").peak_memory, load("system").alarm, *sys.argv[2:])
     sys.exit(load("main").main())
 elif __name__ == "__child__":  # a Python of an environment that the agent built, started by a task
     _folders = os.environ.get("FLOWCTL_IMPORT_PATH", "").split(os.pathsep)

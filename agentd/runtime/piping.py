@@ -18,7 +18,6 @@ and so precede the event of stdin. `waits_for_input` helps to decide it.
 
 from __future__ import annotations
 
-import fcntl
 import os
 import select
 import signal
@@ -28,6 +27,8 @@ import time
 from contextlib import suppress
 from enum import Enum, auto
 from typing import Any
+
+from . import system
 
 _CHUNK_BYTES = 64 << 10
 _MAX_STDERR_CHUNKS = 16
@@ -225,7 +226,7 @@ def _shrink_pipe(pipe: int) -> bool:
     trial_read, trial_write = os.pipe()
     try:
         for descriptor in (trial_write, pipe):
-            fcntl.fcntl(descriptor, _F_SETPIPE_SZ, _PAGE_BYTES)
+            system.fcntl.fcntl(descriptor, _F_SETPIPE_SZ, _PAGE_BYTES)
         os.write(trial_write, b" ")
         _, writable, _ = select.select([], [trial_write], [], 0)
         return not writable

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
-import resource
-import signal
 import sys
 from contextlib import suppress
 from typing import NoReturn
+
+from . import system
 
 TOKEN_VARIABLE = "FLOWCTL_EXECUTOR"
 """Variable of every executor and its descendants; the value begins with the token of the worker."""
@@ -16,17 +15,14 @@ TOKEN_VARIABLE = "FLOWCTL_EXECUTOR"
 
 def die_with(parent: int) -> None:
     """Have the kernel kill this process when its parent ends."""
-    with suppress(ImportError, OSError, AttributeError):  # the end of the socket shows it as well
-        import ctypes
-
-        ctypes.CDLL(None, use_errno=True).prctl(1, signal.SIGKILL, 0, 0, 0)  # PR_SET_PDEATHSIG
+    system.kill_at_end_of_parent()  # the end of the socket shows it as well
     if os.getppid() != parent:
         os._exit(0)
 
 
 def limit_resources() -> None:
     """Make this process the first victim of memory pressure, and disable core files."""
-    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    system.resource.setrlimit(system.resource.RLIMIT_CORE, (0, 0))
     with suppress(OSError), open("/proc/self/oom_score_adj", "w") as file:
         file.write("500")
 
@@ -35,7 +31,7 @@ def activate_environment() -> None:
     """Let programs of the packages in this virtual environment be run by name."""
     if sys.prefix != sys.base_prefix:
         os.environ["VIRTUAL_ENV"] = sys.prefix
-        prepend("PATH", f"{sys.prefix}/bin")
+        prepend("PATH", system.scripts_folder())
 
 
 def prepend(variable: str, folder: str) -> None:
@@ -48,8 +44,8 @@ def prepend(variable: str, folder: str) -> None:
 def allow_open_files() -> None:
     """Raise the limit of open files as far as allowed: each of many calls may have a connection."""
     with suppress(ValueError, OSError):
-        hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+        hard = system.resource.getrlimit(system.resource.RLIMIT_NOFILE)[1]
+        system.resource.setrlimit(system.resource.RLIMIT_NOFILE, (hard, hard))
 
 
 def peak_memory() -> int:
@@ -66,8 +62,10 @@ def private_memory() -> int:
 
 
 def _status_bytes(name: bytes) -> int:
-    with open("/proc/self/status", "rb") as status:
+    """Return a field of the status of this process; 0 on systems without /proc."""
+    with suppress(FileNotFoundError), open("/proc/self/status", "rb") as status:
         return next((int(line.split()[1]) << 10 for line in status if line.startswith(name)), 0)
+    return 0
 
 
 def open_descriptors() -> set[int]:
@@ -83,8 +81,8 @@ def thread_ids() -> set[int]:
 
 def lift(number: int) -> int:
     """Move a file to a high descriptor that child processes do not inherit."""
-    soft = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
-    high = fcntl.fcntl(number, fcntl.F_DUPFD_CLOEXEC, min(900, max(soft - 16, 3)))
+    soft = system.resource.getrlimit(system.resource.RLIMIT_NOFILE)[0]
+    high = system.fcntl.fcntl(number, system.fcntl.F_DUPFD_CLOEXEC, min(900, max(soft - 16, 3)))
     os.close(number)
     return high
 

@@ -11,16 +11,15 @@ fails before the fork, the relay imports the application itself.
 
 from __future__ import annotations
 
-import fcntl
 import os
 import signal
 import socket
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from select import POLLIN, poll  # bound before eventlet removes them
 from typing import Any, NamedTuple
 
+from . import system
 from .forking import DESCRIPTORS, Forker
 from .import_watch import ImportWatch
 from .interrupts import CANCEL, DUMP_STACK, TIMEOUT
@@ -47,6 +46,7 @@ class BeatRequest(NamedTuple):
         kept = socket.socket(fileno=lift(self.connection.detach()))
         os.register_at_fork(after_in_child=kept.close)
         # The relay sends nothing more, so the next event of the connection is its end.
+        fcntl = system.fcntl
         fcntl.fcntl(kept, fcntl.F_SETOWN, os.getpid())
         fcntl.fcntl(kept, fcntl.F_SETSIG, signal.SIGKILL)
         fcntl.fcntl(kept, fcntl.F_SETFL, os.O_ASYNC)
@@ -85,9 +85,7 @@ class ImportOffer:
     def _has_request(self) -> bool:
         if self._listener is None:
             return False
-        poller = poll()
-        poller.register(self._listener, POLLIN)
-        return bool(poller.poll(0))
+        return system.is_readable(self._listener)
 
     def _take_request(self) -> BeatRequest | None:
         """Return the waiting request; None if it is incomplete."""

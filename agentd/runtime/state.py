@@ -13,16 +13,15 @@ import os
 import signal
 import socket
 import sys
-import time
 from _signal import getsignal  # type: ignore[import-not-found]  # `signal` takes ten times as long
 from collections.abc import Callable
 from contextlib import suppress
-from functools import wraps
+from functools import partial, wraps
 from os import chdir, umask
-from signal import setitimer
 from time import perf_counter
 from typing import Any, ClassVar
 
+from . import system
 from .console import flush
 
 INTERVAL = 0.001 if sys.version_info >= (3, 9) else 0.0
@@ -37,6 +36,7 @@ _NOTED = (
 _SIGNALS = tuple(
     int(getattr(signal, f"SIG{name}"))
     for name in ("ALRM", "CHLD", "HUP", "INT", "PIPE", "PROF", "QUIT", "TERM", "USR1", "USR2")
+    if hasattr(signal, f"SIG{name}")
 )
 
 _setlocale = _locale.setlocale
@@ -48,7 +48,7 @@ def note_changes() -> None:
     """Note changes from now on; call it before the code of the user is loaded."""
     if os.chdir is chdir:
         for module, names in _NOTED:
-            for name in names:
+            for name in filter(partial(hasattr, module), names):
                 setattr(module, name, _track_calls(module.__name__, getattr(module, name)))
         os.supports_fd.add(os.chdir)
         if "locale" in sys.modules:  # it has its own reference
@@ -81,7 +81,7 @@ class State:
         self._environ = os.environ
         self._variables = dict(_bytes(os.environ))
         self._handlers = list(map(getsignal, _SIGNALS))
-        self._has_timer = signal.getitimer(signal.ITIMER_REAL) != (0.0, 0.0)
+        self._has_timer = system.has_timer()
         self._locale = _setlocale(_locale.LC_ALL)
         self._recursion = sys.getrecursionlimit()
         self._timeout = socket.getdefaulttimeout()
@@ -113,7 +113,7 @@ class State:
         State.present = self  # first: threads of the user may change something meanwhile
         try:
             if not self._has_timer:
-                setitimer(signal.ITIMER_REAL, 0)  # first: its handler may raise
+                system.stop_timer()  # first: its handler may raise
             if list(map(getsignal, _SIGNALS)) != self._handlers:
                 self._restore_handlers()
             umask(self._mask)
@@ -139,13 +139,14 @@ class State:
     def _restore_variables(self) -> None:
         os.environ = self._environ  # noqa: B003
         zone = os.environ.get("TZ")
-        for name in set(os.environb) - set(self._variables):
-            del os.environb[name]
+        present = dict(_bytes(os.environ))
+        for name in set(present) - set(self._variables):
+            del os.environ[os.fsdecode(name)]
         for name, value in self._variables.items():
-            if os.environb.get(name) != value:
-                os.environb[name] = value
+            if present.get(name) != value:
+                os.environ[os.fsdecode(name)] = os.fsdecode(value)
         if os.environ.get("TZ") != zone:
-            time.tzset()
+            system.read_time_zone()
 
     def _restore_precision(self, decimal: Any) -> None:
         before = self._decimal or decimal.DefaultContext
@@ -166,4 +167,4 @@ class State:
 
 def _bytes(environ: Any) -> dict[Any, Any]:
     """Return the variables as the stored bytes: decoding them takes a hundred times as long."""
-    return getattr(environ, "_data", None) or dict(os.environb)
+    return getattr(environ, "_data", None) or system.raw_variables()

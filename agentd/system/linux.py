@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import ctypes
 import os
+from functools import cache
 
 P_PIDFD = 3
 """The kind of ID with which `os.waitid` takes a pidfd."""
@@ -16,7 +17,12 @@ _PIDFD_SEND_SIGNAL = 424
 _PIDFD_OPEN = 434
 """Numbers of system calls; the C library has functions for them only from glibc 2.36 on."""
 _MFD_CLOEXEC = 1
-_LIBC = ctypes.CDLL(None, use_errno=True)
+
+
+@cache
+def _libc() -> ctypes.CDLL:
+    """Load it at its first use: local runs import this module on other systems, too."""
+    return ctypes.CDLL(None, use_errno=True)
 
 
 def pidfd_open(pid: int) -> int:
@@ -31,11 +37,11 @@ def pidfd_send_signal(pidfd: int, number: int) -> None:
 
 def memfd_create(name: str) -> int:
     """Return the descriptor of a new file in memory."""
-    return _check(_LIBC.memfd_create(os.fsencode(name), _MFD_CLOEXEC))
+    return _check(_libc().memfd_create(os.fsencode(name), _MFD_CLOEXEC))
 
 
 def _system_call(*arguments: int) -> int:
-    return _check(_LIBC.syscall(*map(ctypes.c_long, arguments)))
+    return _check(_libc().syscall(*map(ctypes.c_long, arguments)))
 
 
 def _check(result: int) -> int:

@@ -7,6 +7,7 @@ operation waits for a server that has been unreachable for a while.
 
 from __future__ import annotations
 
+import sys
 import time
 from contextvars import ContextVar
 from datetime import UTC, datetime
@@ -23,8 +24,14 @@ TOLERANCE = 2.0
 """Seconds by which the clock of a host may differ from that of the database and still be used."""
 
 _DEADLINE: ContextVar[float] = ContextVar("flowctl_deadline", default=inf)
-_since_boot = partial(time.clock_gettime, time.CLOCK_BOOTTIME)
-"""Unlike the monotonic clock, it counts sleep."""
+
+# These count the time in which the machine sleeps; `time.monotonic` does so only on Windows.
+if sys.platform == "linux":
+    _since_boot = partial(time.clock_gettime, time.CLOCK_BOOTTIME)
+elif sys.platform == "win32":
+    _since_boot = partial(time.monotonic)
+else:
+    _since_boot = partial(time.clock_gettime, time.CLOCK_MONOTONIC)
 
 _DATETIME: list[type[datetime]] = [c for c in datetime.__mro__ if c.__module__ == "datetime"]
 """The real class, in a list where freezegun does not replace it.
@@ -98,7 +105,11 @@ def host_offset(clock: Clock) -> float:
 @cache
 def boot_id() -> str:
     """Return the ID of the present boot of this host, since which its monotonic clock runs."""
-    return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+    if sys.platform == "linux":
+        identity = Path("/proc/sys/kernel/random/boot_id").read_text().strip()
+    else:  # the minute of the boot; it changes, too, when the clock is set
+        identity = f"{sys.platform}-{(time.time() - _since_boot()) // 60:.0f}"
+    return identity
 
 
 def era() -> int:

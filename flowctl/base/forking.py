@@ -18,7 +18,9 @@ from __future__ import annotations
 
 import logging  # noqa: F401 - its fork hooks must be registered first, because ours may log
 import os
+import sys
 import threading
+from collections.abc import Callable
 from itertools import count
 from types import TracebackType
 from weakref import WeakValueDictionary
@@ -119,7 +121,7 @@ def sever(descriptor: int) -> None:
 
     The descriptor is redirected to `/dev/null`, because inherited objects still refer to it.
     """
-    null = os.open(os.devnull, os.O_RDWR | os.O_CLOEXEC)
+    null = os.open(os.devnull, os.O_RDWR)
     os.dup2(null, descriptor, inheritable=False)
     os.close(null)
 
@@ -157,4 +159,10 @@ def _in_child() -> None:
     _Here.pid = os.getpid()
 
 
-os.register_at_fork(before=_before, after_in_parent=_in_parent, after_in_child=_in_child)
+def at_fork(**hooks: Callable[[], object]) -> None:
+    """Pass hooks to `os.register_at_fork`, on systems that can fork."""
+    if sys.platform != "win32":
+        os.register_at_fork(**hooks)
+
+
+at_fork(before=_before, after_in_parent=_in_parent, after_in_child=_in_child)

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
+from typing import cast
 
 from flowctl.base.config.passwords import Candidates
 from flowctl.base.config.settings import redact
 from flowctl.base.lazy_modules import deferring
+from flowctl.base.system import platforms
+from flowctl.base.system.files import path_in_url
 from flowctl.broker.base import Broker
 from flowctl.errors import Misconfigured
 from flowctl.model.addresses import QueueName
@@ -61,10 +64,15 @@ def embedded_path(url: str) -> Path:
             f'broker URL "{redact(url)}" contains no file',
             remedy="use embedded:////absolute/path.db",
         )
-    return Path("/" + path.strip("/"))
+    return path_in_url(path)
 
 
 def _open_embedded(url: str, name: str, connect_timeout: float) -> Broker:
+    if not platforms.HAS_DAEMONS:
+        from flowctl.broker.absent import AbsentBroker
+
+        return cast("Broker", AbsentBroker())
+
     from flowctl.base.system.write_lock import check_sqlite
     from flowctl.broker.embedded.broker import EmbeddedBroker
 

@@ -8,7 +8,6 @@ the first send of a UUID gets its digits as the call ID, and the second gets a r
 
 from __future__ import annotations
 
-import os
 import sys
 from collections import deque
 from collections.abc import Sequence
@@ -21,6 +20,7 @@ from celery.app import base
 from kombu.utils.uuid import uuid
 from msgspec.structs import replace
 
+from flowctl.base import forking
 from flowctl.errors import StateDenied
 from flowctl.model.calls.messages import Message
 from flowctl.model.ids import CallId, new_id
@@ -45,7 +45,7 @@ def _noted_uuid(*arguments: Any) -> str:
 
 
 base.uuid = canvas.uuid = _noted_uuid
-os.register_at_fork(after_in_child=_unsent.clear)
+forking.at_fork(after_in_child=_unsent.clear)
 
 
 def unused_call_id(task_id: str) -> CallId | None:

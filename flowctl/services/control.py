@@ -25,6 +25,7 @@ from flowctl.base.config import passwords
 from flowctl.base.config.settings import Settings
 from flowctl.base.config.ssh_addresses import only_commands
 from flowctl.base.forking import Lock, ProcessBound, notice
+from flowctl.base.system import users
 from flowctl.base.text import environments
 from flowctl.errors import Denied, FlowError, StateUnavailable
 from flowctl.model.addresses import address_of
@@ -357,14 +358,10 @@ def current_revision(control: Control) -> int:
 
 def current_user() -> str:
     """Return `user@host` of this process."""
-    import os
-    import pwd
     import socket
 
-    try:
-        user = pwd.getpwuid(os.getuid()).pw_name
-    except KeyError:
-        user = str(os.getuid())
+    account = users.own_account()
+    user = account.name if account else users.own_id()
     return f"{user}@{socket.gethostname()}"
 
 

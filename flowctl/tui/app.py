@@ -7,7 +7,7 @@ import os
 import signal
 import sys
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -237,7 +237,8 @@ class Cockpit(App[None], inherit_bindings=False):
 
     def on_load(self) -> None:
         """Restore the terminal on SIGTERM, too."""
-        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, self.exit)
+        with suppress(NotImplementedError):  # a loop on Windows, where nothing sends it
+            asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, self.exit)
 
     def on_ready(self) -> None:
         """Run the command given on the command line."""

@@ -6,7 +6,6 @@ file `lock` in its folder, which contains the path of the project.
 
 from __future__ import annotations
 
-import fcntl
 import logging
 import os
 from collections.abc import Iterator
@@ -16,6 +15,7 @@ from pathlib import Path
 from flowctl.base.config.contexts import DEFAULT
 from flowctl.base.config.paths import find_paths
 from flowctl.base.config.settings import Settings, load
+from flowctl.base.system import file_locks
 from flowctl.errors import Conflict
 
 
@@ -32,11 +32,9 @@ def running_alone(network: str, project: Path) -> Iterator[None]:
         Conflict: it runs already.
     """
     with (home_of(network) / "lock").open("ab", buffering=0) as lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
+        if not file_locks.try_lock(lock.fileno()):
             remedy = "stop it in its terminal"
-            raise Conflict(f"flowctl dev runs already for {network}", remedy=remedy) from None
+            raise Conflict(f"flowctl dev runs already for {network}", remedy=remedy)
         lock.truncate(0)
         lock.write(os.fsencode(project.resolve()))
         yield
@@ -53,17 +51,8 @@ def sender_settings() -> Settings:
     for file in sorted(home_of("").glob("*/lock")):
         with suppress(OSError):
             project = os.fsdecode(file.read_bytes())
-            if project and Path.cwd().is_relative_to(project) and _is_locked(file):
+            if project and Path.cwd().is_relative_to(project) and file_locks.is_held(file):
                 logging.getLogger("flowctl").info("sending to flowctl dev in %s", project)
                 others = {k: v for k, v in os.environ.items() if not k.startswith("FLOWCTL_")}
                 return load(others | {"FLOWCTL_HOME": str(file.parent), "FLOWCTL_CONTEXT": DEFAULT})
     return settings
-
-
-def _is_locked(file: Path) -> bool:
-    with file.open("rb") as lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
-        except BlockingIOError:
-            return True
-    return False

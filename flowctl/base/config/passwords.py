@@ -8,7 +8,6 @@ another way is used as it is.
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 import re
@@ -19,7 +18,8 @@ from typing import NamedTuple
 from urllib.parse import quote, unquote
 
 from flowctl.base.regex import lazy_compile
-from flowctl.base.system.files import open_atomically
+from flowctl.base.system import file_locks, users
+from flowctl.base.system.files import DIRECTORY, NOFOLLOW, NONBLOCK, open_atomically, set_owner
 from flowctl.errors import Misconfigured
 
 Candidates = Callable[[], Sequence[str]]
@@ -162,7 +162,7 @@ def _digest(url: str, password: str) -> str:
 def _read(file: Path, folder: int | None = None) -> dict[str, _Entry]:
     """Return the entries by login; none if the file is missing or unreadable."""
     try:
-        flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+        flags = os.O_RDONLY | NOFOLLOW | NONBLOCK
         with os.fdopen(os.open(file, flags, dir_fd=folder), "rb") as stream:
             document = json.load(stream)
         return {
@@ -178,11 +178,11 @@ def _edit_entries(file: Path) -> Iterator[dict[str, _Entry]]:
     """Yield the entries, and write them afterwards; other writers wait."""
     try:
         # Root writes into the folder of the daemons' user, who must not redirect that with a link.
-        is_foreign = file.parent.parent.stat().st_uid not in (0, os.geteuid())
-        flags = os.O_RDONLY | os.O_DIRECTORY | (os.O_NOFOLLOW if is_foreign else 0)
+        is_foreign = file.parent.parent.stat().st_uid not in (0, users.own_id())
+        flags = os.O_RDONLY | DIRECTORY | (NOFOLLOW if is_foreign else 0)
         folder = os.open(file.parent, flags)
         try:
-            fcntl.flock(folder, fcntl.LOCK_EX)
+            file_locks.lock(folder)
             entries = _read(Path(file.name), folder)
             yield entries
             _write(file.name, folder, entries)
@@ -200,6 +200,6 @@ def _write(name: str, folder: int, entries: dict[str, _Entry]) -> None:
         for login, entry in entries.items()
     }
     with open_atomically(Path(name), dir_fd=folder) as stream:
-        if os.geteuid() == 0:
-            os.fchown(stream.fileno(), owner.st_uid, owner.st_gid)
+        if users.is_root():
+            set_owner(stream.fileno(), owner.st_uid, owner.st_gid)
         stream.write(json.dumps(document, indent=2).encode())

@@ -6,12 +6,11 @@ Containers and supervisors may start a process without HOME, with a user ID that
 
 from __future__ import annotations
 
-import os
-import pwd
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from flowctl.base.system import users
 from flowctl.errors import Misconfigured
 
 REMEDY = "set FLOWCTL_HOME to a folder that this user can write to"
@@ -96,23 +95,22 @@ def _find(name: str, environ: Mapping[str, str]) -> Path:
         return Path(home).absolute() / inside
     # The XDG standard ignores relative paths; they would select another cluster in each folder.
     given = environ.get(variable, "")
-    return (Path(given) if given.startswith("/") else _home(environ) / fallback) / below
+    return (Path(given) if Path(given).is_absolute() else _home(environ) / fallback) / below
 
 
 def _home(environ: Mapping[str, str]) -> Path:
     home = environ.get("HOME", "")
-    if home.startswith("/"):
+    if Path(home).is_absolute():
         return Path(home)
     if home:
         raise Misconfigured(
             f'FLOWCTL_HOME is not set, and HOME is "{home}", which is not an absolute path',
             remedy=REMEDY,
         )
-    try:
-        return Path(pwd.getpwuid(os.getuid()).pw_dir or "/")
-    except KeyError as error:
-        raise Misconfigured(
-            "no folder for the files of flowctl: neither FLOWCTL_HOME nor HOME is set, "
-            f"and user {os.getuid()} is not in /etc/passwd",
-            remedy=REMEDY,
-        ) from error
+    if account := users.own_account():
+        return Path(account.home or "/")
+    raise Misconfigured(
+        "no folder for the files of flowctl: neither FLOWCTL_HOME nor HOME is set, "
+        f"and user {users.own_id()} is not in /etc/passwd",
+        remedy=REMEDY,
+    )

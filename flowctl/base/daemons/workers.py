@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import fcntl
-import signal
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import quote
 
 from flowctl.base.config.paths import Paths
+from flowctl.base.system import file_locks, process_groups
 from flowctl.base.system.processes import command_lines
 
-CUT_SIGNAL = signal.SIGUSR1
+CUT_SIGNAL = process_groups.USER_SIGNAL
 """Makes a worker interrupt its calls and end."""
 
 
@@ -38,11 +37,9 @@ def agent_lock(folder: Path) -> Path:
 def is_locked(file: Path) -> bool:
     """Return whether a process holds the lock of a file, or that cannot be tested."""
     try:
-        with file.open("rb") as stream:
-            fcntl.flock(stream, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        return file_locks.is_held(file)
     except OSError as error:
         return not isinstance(error, FileNotFoundError)
-    return False
 
 
 def agent_heartbeat(folder: Path) -> Path:

@@ -4,10 +4,17 @@ from __future__ import annotations
 
 import errno
 import os
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO
+
+# Flags of `os.open` that Windows lacks.
+DIRECTORY: int = getattr(os, "O_DIRECTORY", 0)
+NOFOLLOW: int = getattr(os, "O_NOFOLLOW", 0)
+NONBLOCK: int = getattr(os, "O_NONBLOCK", 0)
+_PRIVILEGE_NOT_HELD = 1314
 
 
 @contextmanager
@@ -17,7 +24,7 @@ def open_atomically(
     """Yield a new private file that replaces `path` at the end of the block, unless that raises.
 
     If `is_durable`, the file survives a power cut. With `dir_fd`, `path` is relative to that open
-    folder. For another owner or mode, apply `os.fchown` or `os.fchmod` to the yielded file.
+    folder. For another owner or mode, apply `set_owner` or `set_mode` to the yielded file.
 
     Raises:
         OSError: it cannot be written; the old file is unchanged.
@@ -49,15 +56,68 @@ def write_atomically(path: Path, content: bytes, *, is_durable: bool = True) -> 
 def sync_folder(folder: Path, dir_fd: int | None = None) -> None:
     """Sync a folder, so that a rename in it is durable."""
     try:
-        number = os.open(folder, os.O_RDONLY | os.O_DIRECTORY, dir_fd=dir_fd)
+        number = os.open(folder, os.O_RDONLY | DIRECTORY, dir_fd=dir_fd)
         try:
             os.fsync(number)
         finally:
             os.close(number)
     except OSError as error:
         # A folder may be writable but not readable, and some file systems cannot sync one.
+        # Windows opens none.
         if error.errno not in (errno.EACCES, errno.EINVAL):
             raise
+
+
+def sync_file(path: Path) -> None:
+    """Make the content of a closed file durable."""
+    # Windows syncs only what is open for writing; elsewhere the file may be read-only.
+    number = os.open(path, os.O_RDWR if sys.platform == "win32" else os.O_RDONLY)
+    try:
+        os.fsync(number)
+    finally:
+        os.close(number)
+
+
+def read_at(descriptor: int, size: int, offset: int) -> bytes:
+    """Read a part of a file, and leave the position where it is."""
+    if sys.platform == "win32":
+        position = os.lseek(descriptor, 0, os.SEEK_CUR)
+        os.lseek(descriptor, offset, os.SEEK_SET)
+        content = os.read(descriptor, size)
+        os.lseek(descriptor, position, os.SEEK_SET)
+    else:
+        content = os.pread(descriptor, size, offset)
+    return content
+
+
+def link_if_allowed(link: Path, target: Path) -> None:
+    """Create a symbolic link, unless the user lacks the privilege that Windows requires for it."""
+    try:
+        link.symlink_to(target)
+    except OSError as error:
+        if getattr(error, "winerror", 0) != _PRIVILEGE_NOT_HELD:
+            raise
+
+
+def path_in_url(text: str) -> Path:
+    """Return the absolute path in a URL, after its scheme and any number of slashes."""
+    path = Path(text.lstrip("/"))
+    return path if path.drive else "/" / path
+
+
+def set_mode(file: Path | int, mode: int) -> None:
+    """Set the permissions of a path or descriptor.
+
+    On Windows a file keeps those of its folder: a read-only one could not be deleted there.
+    """
+    if sys.platform != "win32":
+        os.chmod(file, mode)  # noqa: PTH101 - also for a descriptor
+
+
+def set_owner(file: Path | int, uid: int, gid: int) -> None:
+    """Give a path or descriptor to a user and a group; Windows has no such IDs."""
+    if sys.platform != "win32":
+        os.chown(file, uid, gid)
 
 
 def write_project_file(path: Path, kind: str, content: bytes) -> None:

@@ -5,6 +5,8 @@ psutil is imported at first use, so that workers and commands start without it.
 
 from __future__ import annotations
 
+import os
+import sys
 from collections.abc import Iterator
 from contextlib import suppress
 
@@ -27,6 +29,15 @@ def command_lines() -> Iterator[tuple[int, list[str]]]:
     import psutil
 
     return ((pid, arguments(pid)) for pid in psutil.pids())
+
+
+def allowed_cores() -> int:
+    """Return the number of CPUs on which this process may run."""
+    if sys.platform == "linux":
+        count = len(os.sched_getaffinity(0))
+    else:
+        count = os.cpu_count() or 1
+    return count
 
 
 def own_program() -> str:

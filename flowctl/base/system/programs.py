@@ -1,17 +1,70 @@
-"""Find the programs that come with an extra of flowctl."""
+"""Finds programs and the parts of virtual environments; names what a program needs to start."""
 
 from __future__ import annotations
 
 import importlib.util
+import os
+import re
 import shutil
 import sys
+from contextlib import suppress
 from pathlib import Path
+
+if sys.platform == "win32":
+    _SCRIPTS, _SUFFIX, _PACKAGES = "Scripts", ".exe", "Lib/site-packages"
+    _SYSTEM_VARIABLES: tuple[str, ...] = (
+        *("SYSTEMROOT", "SYSTEMDRIVE", "WINDIR", "COMSPEC", "PATHEXT", "TEMP", "TMP"),
+        *("USERNAME", "USERPROFILE", "APPDATA", "LOCALAPPDATA", "PROGRAMDATA"),
+    )
+else:
+    _SCRIPTS, _SUFFIX, _PACKAGES = "bin", "", "lib/*/site-packages"
+    _SYSTEM_VARIABLES: tuple[str, ...] = ()
+
+
+def system_variables() -> dict[str, str]:
+    """Return the variables that every program needs; without them, Windows opens no sockets."""
+    return {name: os.environ[name] for name in _SYSTEM_VARIABLES if name in os.environ}
+
+
+def scripts_of(environment: Path) -> Path:
+    """Return the folder with the programs of a virtual environment."""
+    return environment / _SCRIPTS
+
+
+def program_of(environment: Path, name: str) -> Path:
+    """Return the path of a program in a virtual environment."""
+    return scripts_of(environment) / f"{name}{_SUFFIX}"
+
+
+def python_of(environment: Path) -> Path:
+    """Return the path of the interpreter of a virtual environment."""
+    return program_of(environment, "python")
+
+
+def base_python(python: Path) -> Path:
+    """Return the real path of an interpreter, or of the one below its virtual environment."""
+    if sys.platform == "win32":  # an environment has a launcher there, not a link
+        with suppress(OSError):
+            settings = (python.parents[1] / "pyvenv.cfg").read_text("utf-8")
+            if home := re.search(r"(?m)^home = (.+)", settings):
+                python = Path(home[1], python.name)
+    return python.resolve()
+
+
+def package_folders(environment: Path) -> list[Path]:
+    """Return the folders with the packages of a virtual environment."""
+    return list(environment.glob(_PACKAGES))
+
+
+def beside_python(name: str) -> Path:
+    """Return the path that a program has if it is installed beside this interpreter."""
+    return Path(sys.executable).with_name(f"{name}{_SUFFIX}")
 
 
 def find_uv() -> str:
     """Return the uv beside flowctl or in the PATH; empty if there is none."""
     if importlib.util.find_spec("uv") is not None:
-        beside = Path(sys.executable).with_name("uv")
+        beside = beside_python("uv")
         if beside.exists():
             return str(beside)
     return shutil.which("uv") or ""

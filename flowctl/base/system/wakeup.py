@@ -9,8 +9,11 @@ from __future__ import annotations
 import errno
 import logging
 import os
+import sys
 from contextlib import suppress
 from pathlib import Path
+
+from flowctl.base.system.files import NONBLOCK
 
 _log = logging.getLogger(__name__)
 
@@ -21,10 +24,13 @@ def open_pipe(pipe: Path) -> int:
     Raises:
         OSError: the pipe cannot be created.
     """
+    if sys.platform == "win32":
+        raise OSError(errno.ENOSYS, "Windows has no named pipes in folders")
+
     with suppress(FileExistsError):
         os.mkfifo(pipe, 0o600)
     # Opened for reading and writing, so that it never reports end of file.
-    return os.open(pipe, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC)
+    return os.open(pipe, os.O_RDWR | NONBLOCK)
 
 
 def try_open_pipe(pipe: Path) -> int:
@@ -75,7 +81,7 @@ def notify_all(folder: Path) -> None:
 
 
 def _notify(pipe: Path) -> None:
-    number = os.open(pipe, os.O_WRONLY | os.O_NONBLOCK)
+    number = os.open(pipe, os.O_WRONLY | NONBLOCK)
     try:
         os.write(number, b".")
     finally:

@@ -8,12 +8,12 @@ process dies. Only fairness depends on this: SQLite still uses its own locks.
 
 from __future__ import annotations
 
-import fcntl
 import os
 import sqlite3
 import threading
 from pathlib import Path
 
+from flowctl.base.system import file_locks
 from flowctl.errors import Misconfigured
 
 OLDEST = (3, 34)
@@ -86,7 +86,7 @@ class TimedLock:
     """
 
     def __init__(self, path: Path) -> None:
-        self._file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        self._file = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
         self._lock = threading.RLock()
         self._changed = threading.Condition(self._lock)
         self._waits = False
@@ -98,7 +98,7 @@ class TimedLock:
         """Acquire the lock; return False after the timeout."""
         with self._lock:
             if not self._waits:
-                if self._try():
+                if file_locks.try_lock(self._file):
                     return True
                 self._waits = True
                 threading.Thread(target=self._wait, name="gate", daemon=True).start()
@@ -109,7 +109,7 @@ class TimedLock:
 
     def give(self) -> None:
         """Release the lock."""
-        fcntl.flock(self._file, fcntl.LOCK_UN)
+        file_locks.unlock(self._file)
 
     def close(self) -> None:
         """Close the file, unless the helper thread still uses its descriptor."""
@@ -117,15 +117,8 @@ class TimedLock:
             if not self._waits:
                 os.close(self._file)
 
-    def _try(self) -> bool:
-        try:
-            fcntl.flock(self._file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            return False
-        return True
-
     def _wait(self) -> None:
-        fcntl.flock(self._file, fcntl.LOCK_EX)
+        file_locks.lock(self._file)
         with self._lock:
             self._waits = False
             if self._is_requested:

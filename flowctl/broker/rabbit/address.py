@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import socket
 import ssl
 from collections.abc import Mapping
 from pathlib import Path
@@ -105,7 +106,9 @@ def parameters_of(url: str, name: str) -> pika.URLParameters:
     # Publishes have separate deadlines; this closes a connection whose "unblocked" frame was lost.
     parameters.blocked_connection_timeout = 300
     parameters.client_properties = {"connection_name": name, "product": "flowctl"}
-    parameters.tcp_options = {"TCP_KEEPIDLE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
+    keepalive = {"TCP_KEEPIDLE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
+    # pika logs a warning for each option that the system lacks.
+    parameters.tcp_options = {name: keepalive[name] for name in keepalive if hasattr(socket, name)}
     if has_own_context or (tls and parameters.ssl_options is not None):
         parameters.ssl_options = pika.SSLOptions(_context(place, tls), tls.get("name"))
     if parameters.ssl_options is not None and parameters.ssl_options.server_hostname is None:

@@ -19,6 +19,7 @@ import typer
 from flowctl.base import exit_codes
 from flowctl.base.clock import SystemClock
 from flowctl.base.config.paths import Paths
+from flowctl.base.system import platforms
 from flowctl.base.system.polling import poll
 from flowctl.base.text.formatting import plural
 from flowctl.cli.frame.flags import OutputFormat
@@ -68,6 +69,8 @@ def up(
     It first migrates the database of an earlier release. With -d, daemons that already run are left
     alone and missing ones are started.
     """
+    platforms.require_daemons()
+
     session = session_of(ctx)
     names: tuple[str, ...] = (session.settings.agent,)
     if agents and agents > 1:

@@ -8,7 +8,6 @@ import shlex
 import shutil
 import signal
 import sys
-import termios
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -19,6 +18,7 @@ from typing import Annotated, Any
 
 import typer
 
+from flowctl.base.system import platforms, terminal
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.listening import BehindProxy, Certificate, Key, refuse_unencrypted
 from flowctl.cli.frame.output import emit, emit_styled, is_given, print_message, warn_ignored
@@ -187,6 +187,8 @@ def demo(ctx: typer.Context, theme: Theme = "") -> None:
     """
     from flowctl.services.local import demo as service
 
+    platforms.require_daemons()
+
     session = session_of(ctx)
     _refuse_without_terminal()
     _check_theme(theme)
@@ -222,6 +224,8 @@ def dev(
     from flowctl.services.local import dev as service
     from flowctl.services.local import projects
     from flowctl.services.networks.python_flows import source_argument
+
+    platforms.require_daemons()
 
     session = session_of(ctx)
     has_cockpit = not log and _can_show_cockpit(session, theme)
@@ -342,22 +346,18 @@ def _frame() -> Iterator[None]:
     if "TEXTUAL_DRIVER" in os.environ:
         yield
         return
-    before = termios.tcgetattr(sys.stdin)
-    # Without echo, keys that are typed meanwhile do not appear on the screen.
-    quiet = [*before[:3], before[3] & ~termios.ECHO, *before[4:]]
     previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
-    termios.tcsetattr(sys.stdin, termios.TCSANOW, quiet)
     # Switch to the alternate screen, hide the cursor and clear; the cockpit takes over from there.
     emit_styled("\x1b[?1049h\x1b[?25l\x1b[2J\x1b[H flowctl  opening\x1b[999;1H")
     sys.stdout.flush()
     try:
-        yield
+        with terminal.without_echo():
+            yield
     except BaseException:
         emit_styled("\x1b[?25h\x1b[?1049l")
         sys.stdout.flush()
         raise
     finally:
-        termios.tcsetattr(sys.stdin, termios.TCSANOW, before)
         signal.signal(signal.SIGTERM, previous_handler)
 
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import io
 import os
-import select
 import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING, BinaryIO
 
+from flowctl.base.system.pipe_reader import PipeReader
 from flowctl.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -16,13 +16,15 @@ if TYPE_CHECKING:
 
 OnIdle = Callable[[], float | None]
 """Called while no input is available; returns the seconds until its next call, or None."""
+_LONGEST = 1.0
+"""Seconds of one wait for input: on Windows, Ctrl-C does not interrupt it."""
 
 
 class _Pipe(io.RawIOBase):
     """Reads a file descriptor, and lets its reader do other work instead of blocking."""
 
     def __init__(self, descriptor: int, on_idle: OnIdle) -> None:
-        self._descriptor = descriptor
+        self._reader = PipeReader(descriptor)
         self._on_idle = on_idle
 
     def readable(self) -> bool:
@@ -31,10 +33,15 @@ class _Pipe(io.RawIOBase):
 
     def readinto(self, buffer: WriteableBuffer) -> int:
         """Read what is available, at least one byte; 0 at the end."""
+        target = memoryview(buffer)
         pause: float | None = 0.0
-        while not select.select([self._descriptor], [], [], pause)[0]:
+        while (
+            content := self._reader.read(len(target), _LONGEST if pause is None else pause)
+        ) is None:
             pause = self._on_idle()
-        return os.readv(self._descriptor, [buffer])
+
+        target[: len(content)] = content
+        return len(content)
 
 
 def open_input(data: str | None, on_idle: OnIdle | None = None) -> BinaryIO:

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, redirect_stdout, suppress
 from typing import TextIO
 
+from flowctl.base.system import terminal
 from flowctl.base.text.formatting import harmless
 
 _UNWRITABLE = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO, errno.EBADF})
@@ -26,6 +27,8 @@ def open_all() -> None:
         if getattr(sys, name) is None:
             _to_nowhere(number)
             setattr(sys, name, os.fdopen(number, mode, closefd=False))
+
+    terminal.prepare_streams()
     if isinstance(sys.stdout, io.TextIOWrapper):
         # Characters that a terminal without UTF-8 lacks must not end the command.
         sys.stdout.reconfigure(errors="backslashreplace")
@@ -43,8 +46,6 @@ def write_stderr(text: str) -> None:
 @contextmanager
 def stdout_to_stderr() -> Iterator[None]:
     """Send to stderr what the user's code prints, also from C code and from subprocesses."""
-    import ctypes  # slow to import
-
     sys.stdout.flush()
     original = os.dup(1)
     os.dup2(2, 1)
@@ -59,7 +60,7 @@ def stdout_to_stderr() -> Iterator[None]:
         for buffered in filter(None, (stream, sys.__stdout__)):
             with suppress(OSError, ValueError):
                 buffered.flush()
-        ctypes.CDLL(None).fflush(None)
+        terminal.flush_c_streams()
 
         os.dup2(original, 1)
         os.close(original)

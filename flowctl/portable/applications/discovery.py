@@ -10,14 +10,14 @@ import builtins
 import json
 import os
 import re
-import signal
 import site
 import sys
 import traceback
 import warnings
+from contextlib import ExitStack
 from importlib import import_module, metadata
 from importlib.util import find_spec
-from typing import Any, Callable, Iterator, NoReturn
+from typing import Any, Callable, ContextManager, Iterator, NoReturn
 
 from flowctl.portable.applications.settings import STANDARD_LIBRARY, setting_fields
 from flowctl.portable.django_settings import django_settings
@@ -40,7 +40,12 @@ _OF_FLOWCTL = ("__main__", "flowctl", "flowctl_executor", "agentd", "schedulerd"
 
 
 def main(
-    peak_memory: Callable[[], int], framework: str, target: str, project: str, report_file: str
+    peak_memory: Callable[[], int],
+    alarm: Callable[..., ContextManager[None]],
+    framework: str,
+    target: str,
+    project: str,
+    report_file: str,
 ) -> NoReturn:
     """Write the fields of `probes.Report` to a file, and end the process."""
     named = filter(None, [*os.environ.get("PYTHONPATH", "").split(os.pathsep), site.USER_SITE])
@@ -52,8 +57,8 @@ def main(
     variables, opened, imported = _watch_variables(), _watch_files(), _watch_imports()
     report: dict[str, Any] = {"python": "{}.{}".format(*sys.version_info)}
     report["import_warnings"] = _watch_warnings()
-    signal.signal(signal.SIGALRM, _time_out)
-    signal.alarm(TIME_LIMIT)
+    timer = ExitStack()
+    timer.enter_context(alarm(TIME_LIMIT, TIME_LIMIT, _time_out))
     try:
         if find_spec(framework) is None:
             report["missing"] = framework
@@ -71,7 +76,7 @@ def main(
             )
     except BaseException as error:
         report.update(_failure(error))
-    signal.alarm(0)
+    timer.close()
     report["modules"] = [os.path.realpath(file) for file in _module_files().values()]
     report["opened"] = _opened_files(opened)
     report.update(variables=sorted(variables), environ=dict(os.environ))
@@ -155,7 +160,7 @@ def _watch_warnings() -> list[str]:
     folder = os.path.join(os.getcwd(), "")
 
     def show(message: Any, _category: Any, file: str, line: int, *_: Any, **__: Any) -> None:
-        name = file.rpartition("-packages/")[2].removeprefix(folder)
+        name = file.rpartition(f"-packages{os.sep}")[2].removeprefix(folder)
         text = f"{name}:{line}: {' '.join(str(message).split())[:_WARNING_LENGTH]}"
         if text not in texts:
             texts.append(text)
@@ -203,7 +208,7 @@ def _distributions(imported: set[str]) -> Iterator[str]:
     tops = {name.partition(".")[0] for name in (*imported, *_django_setting("INSTALLED_APPS", ()))}
     for package in metadata.distributions():
         if tops.intersection(
-            re.findall(r"(?m)^(\w+)(?:/|\.py,|\.\S*so,)", package.read_text("RECORD") or "")
+            re.findall(r"(?m)^(\w+)(?:/|\.py,|\.\S*(?:so|pyd),)", package.read_text("RECORD") or "")
         ):
             yield str(package.metadata["Name"])
 
@@ -227,7 +232,7 @@ def _configuration(opened: set[str]) -> list[str]:
         for file in files - set(_module_files().values())
         if not file.startswith(skipped) and not file.endswith(".pyc")
         if not (file.endswith(".py") and _is_within(file, [os.getcwd()]))
-        if not re.search(r"/(?:site-packages|dist-packages|\.git|[^/]+\.egg-info)/", file)
+        if not re.search(r"/(?:site-packages|dist-packages|\.git|[^/]+\.egg-info)/", _slashed(file))
     )
 
 
@@ -237,7 +242,7 @@ def _own_import_path(import_path: list[str]) -> list[str]:
     It includes the folders that editable installations find in other ways.
     """
     tops = (file for name, file in _module_files().items() if "." not in name)
-    folders = {os.path.dirname(re.sub(r"/__init__\.py$", "", file)) for file in tops}
+    folders = {os.path.dirname(re.sub(r"[/\\]__init__\.py$", "", file)) for file in tops}
     candidates = [*import_path, *sorted(folders - {*map(os.path.abspath, sys.path)})]
     return [folder for folder in map(os.path.realpath, candidates) if "-packages" not in folder]
 
@@ -262,7 +267,7 @@ def _outer_code(import_path: list[str]) -> list[str]:
     for name, file in {**dict(_editable_files()), **_module_files()}.items():
         is_top = "." not in name and name not in _OF_FLOWCTL
         if is_top and os.path.isfile(file) and not _is_within(file, [*known, *places]):
-            places.add(os.path.dirname(file) if file.endswith("/__init__.py") else file)
+            places.add(os.path.dirname(file) if os.path.basename(file) == "__init__.py" else file)
     return sorted(places)
 
 
@@ -289,7 +294,11 @@ def _module_files() -> dict[str, str]:
 
 
 def _is_within(path: str, folders: list[str]) -> bool:
-    return any(f"{path}/".startswith(os.path.join(folder, "")) for folder in folders)
+    return any(f"{path}{os.sep}".startswith(os.path.join(folder, "")) for folder in folders)
+
+
+def _slashed(path: str) -> str:
+    return path.replace(os.sep, "/")
 
 
 def _django_setting(name: str, default: Any) -> Any:

@@ -31,6 +31,7 @@ from flowctl.portable.formats.references import (
     substitute,
 )
 from flowctl.portable.formats.snapshots import Snapshot
+from flowctl.portable.formats.system import share_read_only
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.portable.formats.value_formats import FORMATS, Source, type_name
 
@@ -127,7 +128,7 @@ class ValueWriter:
         value_id = new_value_id(self._owner)
         self._paths.append(os.path.join(self._folder, value_id + WRITTEN))
         file = open(self._paths[-1], "xb+")  # noqa: SIM115
-        os.fchmod(file.fileno(), 0o444)  # the worker may be another user
+        share_read_only(file.fileno())  # the worker may be another user
         return value_id, file
 
 

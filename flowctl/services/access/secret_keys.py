@@ -8,11 +8,11 @@ values that were encrypted with them.
 
 from __future__ import annotations
 
-import fcntl
 import os
 from contextlib import suppress
 from pathlib import Path
 
+from flowctl.base.system import file_locks
 from flowctl.base.text import texts
 from flowctl.errors import Malformed, Misconfigured, NotText, Refused
 from flowctl.model.addresses import address_of
@@ -87,7 +87,7 @@ def add(path: Path, private: str) -> None:
         # Appended, so that two users who add a key at the same time keep both.
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
         with os.fdopen(descriptor, "r+b", buffering=0) as file:
-            fcntl.flock(descriptor, fcntl.LOCK_EX)
+            file_locks.lock(descriptor)
             present = file.read()
             if b"\0" in present:
                 raise Misconfigured(

@@ -6,12 +6,12 @@ The limits of a control group also apply to the groups in it, so all groups up t
 from __future__ import annotations
 
 import math
-import os
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path, PurePosixPath
 
 from flowctl.base.system import procfs
+from flowctl.base.system.processes import allowed_cores
 
 
 def usable_cores(proc: Path = procfs.SELF) -> int:
@@ -20,7 +20,7 @@ def usable_cores(proc: Path = procfs.SELF) -> int:
     for group in _groups(proc, "cpu"):
         files = group / "cpu.cfs_quota_us", group / "cpu.cfs_period_us"
         quotas.append(_quota([word for file in files for word in _read_fields(file)]))
-    return max(1, math.ceil(min([len(os.sched_getaffinity(0)), *quotas])))
+    return max(1, math.ceil(min([allowed_cores(), *quotas])))
 
 
 def memory_limit(proc: Path = procfs.SELF) -> int | None:

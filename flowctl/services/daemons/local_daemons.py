@@ -24,7 +24,7 @@ from flowctl.base.config import passwords
 from flowctl.base.config.paths import Paths
 from flowctl.base.config.settings import LINE, Settings
 from flowctl.base.daemons.workers import agent_folder, agent_heartbeat, stop_marker
-from flowctl.base.system import procfs
+from flowctl.base.system import platforms, procfs
 from flowctl.base.system.files import write_atomically
 from flowctl.errors import Conflict, Refused, TimedOut
 from flowctl.model.states import ALIVE, Desired
@@ -247,6 +247,8 @@ def _planned_daemon(program: str, name: str, *options: str) -> Member:
 def _spawn(
     settings: Settings, member: Member, variables: dict[str, str], *, detached: bool
 ) -> Member:
+    platforms.require_daemons()
+
     program = member.program
     name = member.name
     log = settings.paths.logs / (
@@ -275,9 +277,7 @@ def _spawn(
 
 def _end_with_parent() -> None:
     """Let the kernel stop this child when its parent ends for any reason."""
-    if sys.platform == "linux":
-        # 1 is PR_SET_PDEATHSIG.
-        ctypes.CDLL(None).prctl(1, signal.SIGTERM)
+    ctypes.CDLL(None).prctl(1, signal.SIGTERM)  # PR_SET_PDEATHSIG
 
 
 def _record(paths: Paths, members: Sequence[Member]) -> None:

@@ -25,6 +25,7 @@ from typing import IO
 
 from msgspec.structs import replace
 
+from flowctl.base.system import process_groups
 from flowctl.base.system.polling import poll
 from flowctl.errors import FlowError, Refused, TimedOut
 from flowctl.model.addresses import address_of, socket_name
@@ -204,14 +205,13 @@ def _run_captured(control: Control, file: Path, timeout: float, capture: Capture
             stdin=subprocess.DEVNULL,
             stdout=printed,
             stderr=subprocess.STDOUT,
-            start_new_session=True,
+            **process_groups.SEPARATE,
         )
         try:
             stopped = _watch(control, process, file, printed, timeout, capture)
         finally:
             _interrupt(process)
-            with suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)  # with the programs that functions started
+            process_groups.kill(process)  # with the programs that functions started
             process.wait()
         if stopped or process.returncode:
             is_late = stopped == _late(timeout)
@@ -255,7 +255,8 @@ def _late(timeout: float) -> str:
 
 
 def _command(file: Path) -> list[str]:
-    return [sys.executable, "-P", "-m", "agentd.local", str(file)]
+    # With UTF-8 in files and pipes, as on hosts.
+    return [sys.executable, "-P", "-X", "utf8", "-m", "agentd.local", str(file)]
 
 
 def _wait(control: Control, file: Path, timeout: float) -> int:
@@ -280,7 +281,7 @@ def _wait(control: Control, file: Path, timeout: float) -> int:
 
 def _interrupt(process: subprocess.Popen[bytes]) -> None:
     """Raise an exception in the function that runs, and give it time to clean up."""
-    process.terminate()
+    process_groups.interrupt(process)
     with suppress(subprocess.TimeoutExpired):
         process.wait(_GRACE)
 

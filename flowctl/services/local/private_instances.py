@@ -6,7 +6,6 @@ cache is shared with the user's cluster.
 
 from __future__ import annotations
 
-import fcntl
 import json
 import os
 import shutil
@@ -17,7 +16,7 @@ from pathlib import Path
 
 from flowctl.base.config.contexts import DEFAULT
 from flowctl.base.config.settings import Settings, load
-from flowctl.base.system.files import open_atomically
+from flowctl.base.system import file_locks, users
 from flowctl.base.system.processes import kill_tree
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.control import Control, open_control
@@ -61,10 +60,11 @@ def private_home(
     with ExitStack() as stack:
         if not keep:
             stack.callback(shutil.rmtree, folder, ignore_errors=True)
-            # Others see the file only when it is locked. Some file systems have no locks.
-            with suppress(OSError), open_atomically(folder / _OWNER_LOCK, is_durable=False) as lock:
-                fcntl.flock(lock, fcntl.LOCK_EX)
-                stack.callback(os.close, os.dup(lock.fileno()))
+            # Others see the file only when it is locked. Some file systems have no locks or links.
+            with suppress(OSError):
+                lock = stack.enter_context((folder / f".{_OWNER_LOCK}").open("wb"))
+                file_locks.lock(lock.fileno())
+                os.link(lock.name, folder / _OWNER_LOCK)
         _remove_leftovers(folder.parent)
         settings = private_settings(folder, os.environ if environ is None else environ)
         mark_private(settings, "temporary")  # one name, so that runs do not fill the cache
@@ -81,10 +81,8 @@ def _remove_leftovers(parent: Path) -> None:
     """Delete this user's temporary homes whose process was killed: they may hold inputs."""
     for home in parent.glob(f"{_PREFIX}*"):
         with suppress(OSError):  # in use, kept, or gone
-            if home.lstat().st_uid == os.geteuid():
-                with (home / _OWNER_LOCK).open("r+") as lock:
-                    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                    shutil.rmtree(home, ignore_errors=True)
+            if home.lstat().st_uid == users.own_id() and not file_locks.is_held(home / _OWNER_LOCK):
+                shutil.rmtree(home, ignore_errors=True)
 
 
 def private_settings(home: Path, environ: Mapping[str, str]) -> Settings:

@@ -7,6 +7,7 @@ directory with the client sends nothing.
 from __future__ import annotations
 
 import os
+import socket
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
@@ -63,7 +64,7 @@ def place(folder: Path) -> str:
     try:
         kernel = boot_id()
     except OSError:  # hidden from services with ProcSubset=pid
-        kernel = os.uname().nodename
+        kernel = socket.gethostname()
     try:
         status = folder.stat()
     except OSError:

@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import difflib
 import io
-import os
 from dataclasses import dataclass
 from pathlib import Path
 from stat import S_IMODE
 
 from flowctl.base.config.paths import expand
-from flowctl.base.system.files import open_atomically
+from flowctl.base.system.files import open_atomically, set_mode
 from flowctl.base.text import texts
 from flowctl.errors import Conflict, InvalidInput, NotText, Refused
 from flowctl.model.networks.flow import Network
@@ -111,7 +110,7 @@ def _replace(file: Path, text: str) -> None:
     """Replace the text of a file, completely or not at all; its encoding and permissions stay."""
     content = charsets.encode(text, file.read_bytes())
     with open_atomically(file, is_durable=False) as stream:
-        os.fchmod(stream.fileno(), S_IMODE(file.stat().st_mode))
+        set_mode(stream.fileno(), S_IMODE(file.stat().st_mode))
         stream.write(content)
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from flowctl.base.clock import boot_id
 from flowctl.base.daemons.workers import agent_folder, agent_lock
-from flowctl.base.system import procfs, ssh_calls
+from flowctl.base.system import procfs, ssh_calls, users
 from flowctl.errors import NotFound
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.networks.flow import ProcessorSpec
@@ -102,7 +102,7 @@ def _is_like_shell(control: Control, agent: Agent) -> bool:
         lock = agent_lock(agent_folder(control.settings.paths, agent.name))
         return os.path.exists(lock)  # noqa: PTH110
     has_same_files = list(procfs.mounts(procfs.folder_of(agent.pid))) == list(procfs.mounts())
-    return has_same_files and procfs.user_of(agent.pid) == os.geteuid()
+    return has_same_files and procfs.user_of(agent.pid) == users.own_id()
 
 
 def _is_spread(control: Control, network: str, applied: ProcessorSpec, local: Agent | None) -> bool:

@@ -8,12 +8,10 @@ from __future__ import annotations
 import os
 import re
 import shutil
-import signal
 import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from itertools import chain
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -21,6 +19,8 @@ from typing import Any, NamedTuple
 from msgspec import Struct
 
 from flowctl.base import decoding
+from flowctl.base.system import process_groups
+from flowctl.base.system.programs import python_of, system_variables
 from flowctl.base.text.formatting import printable
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.source import Source
@@ -185,8 +185,8 @@ def _interpreters(folder: Path, project: Path, framework: str) -> Iterator[str]:
     program = shutil.which("django-admin" if framework == "django" else framework)
     of_program = [Path(program).resolve().parent.parent] if program else []
     for home in (*(mark.parent for mark in marks), *map(Path, active), *of_program):
-        if os.access(home / "bin" / "python", os.X_OK):
-            yield sys.executable if home == Path(sys.prefix) else str(home / "bin" / "python")
+        if os.access(python := python_of(home), os.X_OK):
+            yield sys.executable if home == Path(sys.prefix) else str(python)
     yield sys.executable
 
 
@@ -195,25 +195,25 @@ def report_of(source: Source, environ: Mapping[str, str], python: str) -> Report
     command = [python, str(_PROGRAM), "discover", source.framework, source.target]
     # Files instead of pipes, which a process that the import starts would hold open.
     with (
-        tempfile.NamedTemporaryFile() as report,
+        tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as reports,
         tempfile.TemporaryFile() as output,
         tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as files,
     ):
+        report = Path(reports, "report.json")
+        report.touch()
+
         with subprocess.Popen(
-            [*command, os.path.realpath(source.project or source.path), report.name],
+            [*command, os.path.realpath(source.project or source.path), str(report)],
             cwd=Path(source.project, source.path),
-            process_group=0,
-            env={FILES_VARIABLE: files, **environ, **_SAME_ORDER},
+            env={FILES_VARIABLE: files, **system_variables(), **environ, **_SAME_ORDER},
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=output,
+            **process_groups.SEPARATE,
         ) as process:
-            try:
-                os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
-            finally:
-                with suppress(OSError):
-                    os.killpg(process.pid, signal.SIGKILL)
-        if text := report.read():
+            process_groups.wait_and_kill(process)
+
+        if text := report.read_bytes():
             return decoding.decode(text, Report)
         output.seek(max(0, output.seek(0, os.SEEK_END) - 500))
         last = output.read().decode(errors="replace").strip().splitlines()[-1:]

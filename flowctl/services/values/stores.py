@@ -19,6 +19,7 @@ from itertools import count
 from pathlib import Path
 from typing import Protocol
 
+from flowctl.base.system.files import set_mode, sync_file, sync_folder
 from flowctl.errors import Misconfigured, StateUnavailable, Unavailable
 from flowctl.model.cluster.stored_values import CHUNK, DATABASE, DEFAULT, HOME, StoredValue
 from flowctl.services.control import Control
@@ -63,12 +64,8 @@ class Directory:
         target = self._folder / value_id
         target.unlink(missing_ok=True)
         _link_or_copy(path, target, may_link=may_link)
-        for written in (target, self._folder):
-            descriptor = os.open(written, os.O_RDONLY)
-            try:
-                os.fsync(descriptor)
-            finally:
-                os.close(descriptor)
+        sync_file(target)
+        sync_folder(self._folder)
 
     def get(self, value_id: str, path: Path, *, may_link: bool) -> None:
         """Link or copy the file of a value."""
@@ -89,7 +86,7 @@ def _link_or_copy(source: Path, target: Path, *, may_link: bool) -> None:
             os.link(source, target)
             return
     shutil.copyfile(source, target)
-    target.chmod(0o444)
+    set_mode(target, 0o444)
 
 
 def file_chunks(path: Path) -> Iterator[bytes]:

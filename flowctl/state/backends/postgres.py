@@ -6,7 +6,6 @@ outlives its transaction.
 
 from __future__ import annotations
 
-import os
 import random
 import re
 import socket
@@ -232,7 +231,7 @@ class PostgresDriver(Driver):
         connection.autocommit = True
         # A pooler may reuse a session that still listens: its notifications would accumulate.
         connection.notifies = deque(maxlen=0)
-        self._watch.attach(socket.socket(fileno=os.dup(connection.fileno())))
+        self._watch.attach(socket.socket(fileno=socket.dup(connection.fileno())))
         if self._is_worker:
             self._leave_spare(connection)
         return connection

@@ -6,11 +6,12 @@ listeners also poll, at long intervals while `is_listening` is true.
 
 from __future__ import annotations
 
-import select
 import threading
 from collections.abc import Callable
 from contextlib import closing
+from selectors import EVENT_READ
 
+from flowctl.base.system.descriptor_events import new_selector
 from flowctl.base.system.waker import Waker
 from flowctl.state.db.drivers import Channel, Driver
 
@@ -43,23 +44,23 @@ class ChangeListener(threading.Thread):
 
     def _pause(self) -> bool:
         """Wait before another attempt; return whether `close` was called."""
-        poll = select.poll()
-        poll.register(self._waker, select.POLLIN)
-        return bool(poll.poll(1000 * RETRY_DELAY))
+        with new_selector() as selector:
+            selector.register(self._waker, EVENT_READ)
+            return bool(selector.select(RETRY_DELAY))
 
     def _attend(self, channel: Channel) -> bool:
         """Call `act` after each notification; return True when `close` was called."""
         self.is_listening = channel.is_reliable
-        end = self._waker.fileno()
-        poll = select.poll()
-        poll.register(channel, select.POLLIN)
-        poll.register(end, select.POLLIN)
-        while True:
-            # First for changes before this connection.
-            self._act()
-            if end in dict(poll.poll()):
-                return True
-            channel.take()
+        with new_selector() as selector:
+            selector.register(channel, EVENT_READ)
+            end = selector.register(self._waker, EVENT_READ)
+
+            while True:
+                # First for changes before this connection.
+                self._act()
+                if end in dict(selector.select()):
+                    return True
+                channel.take()
 
     def close(self) -> None:
         """Stop listening."""

@@ -6,8 +6,6 @@ events, other threads borrow the lock and send their messages themselves.
 
 from __future__ import annotations
 
-import select
-import selectors
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
@@ -16,6 +14,7 @@ from heapq import heapify, heappop, heappush
 from itertools import count
 
 from flowctl.base.clock import SystemClock
+from flowctl.base.system import descriptor_events
 from flowctl.base.system.loop_lock import LoopLock
 from flowctl.base.system.waker import Waker
 
@@ -23,41 +22,7 @@ LONGEST = 5.0
 """Maximum seconds of one wait for events."""
 MAX_CANCELLED = 1000
 """Cancelled timers that may stay in the heap."""
-_FAILED = select.EPOLLERR | select.EPOLLHUP
-
-
-class EventSelector:
-    """The methods of `select.epoll` for programs patched by gevent or eventlet, which delete it."""
-
-    def __init__(self) -> None:
-        self._selector = selectors.DefaultSelector()
-        self.unregister = self._selector.unregister
-        self.close = self._selector.close
-
-    def register(self, number: int, events: int) -> None:
-        """Wait for the events of a descriptor from the next `poll` on."""
-        self._selector.register(number, _convert(events, _TO_SELECTOR))
-
-    def modify(self, number: int, events: int) -> None:
-        """Change the events of a descriptor from the next `poll` on."""
-        self._selector.modify(number, _convert(events, _TO_SELECTOR))
-
-    def poll(self, seconds: float) -> list[tuple[int, int]]:
-        """Return descriptors with their events, after waiting for one."""
-        ready = self._selector.select(seconds)
-        return [(key.fd, _convert(events, _FROM_SELECTOR)) for key, events in ready]
-
-
-_TO_SELECTOR = (
-    (select.EPOLLIN, selectors.EVENT_READ),
-    (select.EPOLLOUT, selectors.EVENT_WRITE),
-)
-_FROM_SELECTOR = tuple((selector_flag, ours) for ours, selector_flag in _TO_SELECTOR)
-
-
-def _convert(events: int, table: tuple[tuple[int, int], ...]) -> int:
-    """Translate event flags with a table of (source flag, target flag)."""
-    return sum(meaning for event, meaning in table if events & event)
+_FAILED = descriptor_events.ERROR | descriptor_events.HANG_UP
 
 
 class LoopTimer:
@@ -72,15 +37,13 @@ class LoopTimer:
 class IOLoop:
     """The interface `AbstractSelectorIOLoop` of pika, and `call`."""
 
-    READ, WRITE, ERROR = select.EPOLLIN, select.EPOLLOUT, select.EPOLLERR
+    READ, WRITE, ERROR = descriptor_events.READ, descriptor_events.WRITE, descriptor_events.ERROR
 
     def __init__(self) -> None:
         self._clock = SystemClock()
-        self._sees_changes = hasattr(select, "epoll")
+        self._epoll = descriptor_events.new_poller()
+        self._sees_changes = not isinstance(self._epoll, descriptor_events.EventSelector)
         """Whether a thread that waits for events sees what others register meanwhile."""
-        self._epoll: select.epoll | EventSelector = (
-            select.epoll() if self._sees_changes else EventSelector()
-        )
         self._waker = Waker()
         self._handlers: dict[int, tuple[Callable[[int, int], object], int]] = {}
         """Handler and awaited events by descriptor."""

@@ -32,6 +32,7 @@ from flowctl.base.config.url_files import files_in
 from flowctl.base.daemons.workers import running_workers
 from flowctl.base.system.files import write_atomically
 from flowctl.base.system.processes import command_lines, kill_tree
+from flowctl.base.system.users import is_root
 from flowctl.errors import Refused
 from flowctl.features.hosts.rules import host_install
 from flowctl.features.hosts.rules.host_install import HostConfig
@@ -322,7 +323,7 @@ def _required_config(place: Path) -> HostConfig:
 
 def by_systemd() -> bool:
     """Return whether the daemons of this user are services."""
-    return os.geteuid() == 0 and systemd_units.present()
+    return is_root() and systemd_units.present()
 
 
 def _config(place: Path) -> HostConfig | None:

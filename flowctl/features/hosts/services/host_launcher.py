@@ -5,12 +5,12 @@ These functions run on the host. `flowctl.base.config.installed_cluster` is the 
 
 from __future__ import annotations
 
-import grp
 import os
 import shutil
 from pathlib import Path
 
 from flowctl.base.config.installed_cluster import CURRENT, GROUP
+from flowctl.base.system import users
 from flowctl.features.hosts.rules.host_install import ROOT_PATH, USER_PATH
 from flowctl.features.hosts.services import systemd_units
 
@@ -45,12 +45,10 @@ def share_config(config: Path) -> None:
 
     That login also owns the file, because its open sessions do not get the new group.
     """
-    try:
-        grp.getgrnam(GROUP)
-    except KeyError:
+    if users.members_of(GROUP) is None:
         systemd_units.run_as_root(["groupadd", "--system", GROUP])
     login = os.environ.get("SUDO_USER", "root")
-    if login != "root" and login not in grp.getgrnam(GROUP).gr_mem:
+    if login != "root" and login not in (users.members_of(GROUP) or ()):
         systemd_units.run_as_root(["gpasswd", "--add", login, GROUP])
     shutil.chown(config, login, GROUP)
     config.chmod(0o440)

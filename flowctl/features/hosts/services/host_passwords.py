@@ -20,7 +20,6 @@ several passwords only while a change is incomplete.
 
 from __future__ import annotations
 
-import fcntl
 import secrets
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
@@ -37,6 +36,7 @@ from flowctl.base.config import passwords, toml_source
 from flowctl.base.config.addresses import with_login
 from flowctl.base.config.credentials import SERVERS, read_secret
 from flowctl.base.config.settings import Settings, known_contexts
+from flowctl.base.system import file_locks
 from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import BrokerDenied, Conflict, Denied, FlowError, Refused, StateDenied
 from flowctl.features.hosts.rules import host_install as plans
@@ -294,12 +294,10 @@ class PasswordChange:
     def _exclusive_lock(self) -> Iterator[None]:
         self._control.settings.paths.make()
         with self._file.with_suffix(".lock").open("w") as lock:
-            try:
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
+            if not file_locks.try_lock(lock.fileno()):
                 raise Conflict(
                     "another `flowctl host passwd` is running", remedy="wait until it ends"
-                ) from None
+                )
             yield
 
     def _choose(self, url: str) -> str:

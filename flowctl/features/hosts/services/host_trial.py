@@ -6,7 +6,6 @@ It runs on the host, over SSH.
 from __future__ import annotations
 
 import os
-import pwd
 import shutil
 import sys
 from pathlib import Path
@@ -81,6 +80,8 @@ def _share_certificates(folder: Path) -> None:
 
 
 def _become_service_user() -> None:
+    import pwd  # Windows, which loads the commands too, lacks it
+
     user = pwd.getpwnam(systemd_units.USER)
     os.environ["HOME"] = str(host_daemons.KEPT[0])
     os.chdir("/")

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import pwd
 import shutil
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from flowctl.base.system.users import find_account
 from flowctl.errors import Refused
 
 FILES = (Path("/etc/subuid"), Path("/etc/subgid"))
@@ -54,8 +54,8 @@ def allocate(user: str, run: Callable[[Sequence[str]], None]) -> None:
 def ranges_of(user: str, file: Path) -> list[IdRange]:
     """Return the ranges of a user in one of `FILES`."""
     owners = {user}
-    with suppress(KeyError):  # there is no such user
-        owners.add(str(pwd.getpwnam(user).pw_uid))
+    if account := find_account(user):
+        owners.add(str(account.uid))
     return [ids for ids in _read(file) if ids.owner in owners]
 
 

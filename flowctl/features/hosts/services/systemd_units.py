@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import pwd
 import re
 import shutil
 import subprocess
@@ -16,6 +15,7 @@ from msgspec import Struct
 
 from flowctl.base import decoding
 from flowctl.base.config import credentials, toml_source
+from flowctl.base.system.users import find_account, is_root
 from flowctl.errors import Denied, InvalidInput, Refused
 from flowctl.features.hosts.rules.nightly_backups import FORMER_TIME, TIME, TIMER
 from flowctl.features.hosts.services import subordinate_ids
@@ -273,9 +273,7 @@ def check_reach(*places: Path) -> None:
 
 def make_user(name: str = USER) -> None:
     """Create a user for services, by default that of the daemons, unless it exists."""
-    try:
-        pwd.getpwnam(name)
-    except KeyError:
+    if find_account(name) is None:
         run_as_root(
             ["useradd", "--system", "--no-create-home", "--shell", "/usr/sbin/nologin", name]
         )
@@ -390,7 +388,7 @@ def run_as_root(command: Sequence[str]) -> None:
         Denied: this user is not root.
         Refused: it failed.
     """
-    if os.geteuid() != 0:
+    if not is_root():
         raise Denied(f"{command[0]} needs root", remedy="run it with sudo")
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:

@@ -1,0 +1,73 @@
+"""The standard streams, and the terminal behind them."""
+
+from __future__ import annotations
+
+import io
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+if sys.platform == "win32":
+    import msvcrt
+
+    _PROCESS_ESCAPES = 0x4
+    """ENABLE_VIRTUAL_TERMINAL_PROCESSING"""
+
+    def prepare_streams() -> None:
+        """Let a console show colors; use UTF-8 instead of a code page in pipes and files."""
+        for stream in (sys.stdin, sys.stdout, sys.stderr):
+            if not isinstance(stream, io.TextIOWrapper):
+                continue
+
+            if not stream.isatty():
+                encoding = None if os.environ.get("PYTHONIOENCODING") else "utf-8"
+                newline = None if stream is sys.stdin else "\n"
+                stream.reconfigure(encoding=encoding, errors=stream.errors, newline=newline)
+            elif stream is not sys.stdin:
+                _process_escapes(stream.fileno())
+
+    def _process_escapes(descriptor: int) -> None:
+        import ctypes  # slow to import
+
+        mode = ctypes.c_ulong()
+        with suppress(AttributeError, OSError):  # a device that is not a console
+            console = ctypes.c_void_p(msvcrt.get_osfhandle(descriptor))
+            if ctypes.windll.kernel32.GetConsoleMode(console, ctypes.byref(mode)):
+                ctypes.windll.kernel32.SetConsoleMode(console, mode.value | _PROCESS_ESCAPES)
+
+    @contextmanager
+    def without_echo() -> Iterator[None]:
+        """Change nothing: a console shows keys only while a program reads a line."""
+        yield
+
+    def flush_c_streams() -> None:
+        """Write what C code has left in the buffers of its streams."""
+        import ctypes  # slow to import
+
+        with suppress(OSError):
+            ctypes.CDLL("ucrtbase").fflush(None)
+
+else:
+    import termios
+
+    def prepare_streams() -> None:
+        """Change nothing: the locale selects the encoding."""
+
+    @contextmanager
+    def without_echo() -> Iterator[None]:
+        """Keep typed keys off the screen for a `with` block."""
+        before = termios.tcgetattr(sys.stdin)
+        quiet = [*before[:3], before[3] & ~termios.ECHO, *before[4:]]
+
+        termios.tcsetattr(sys.stdin, termios.TCSANOW, quiet)
+        try:
+            yield
+        finally:
+            termios.tcsetattr(sys.stdin, termios.TCSANOW, before)
+
+    def flush_c_streams() -> None:
+        """Write what C code has left in the buffers of its streams."""
+        import ctypes  # slow to import
+
+        ctypes.CDLL(None).fflush(None)
