@@ -12,7 +12,7 @@ SUBMAKE = $(MAKE) --no-print-directory
 # Many containers set it. Each of the thousands of processes of the tests would then compile its modules again.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help install demo test test-slow test-newest check servers programs format bench figures reference docs simulate mutants chaos faults screens versions clean
+.PHONY: help install demo test test-slow test-newest test-wine check servers programs format bench figures reference docs simulate mutants chaos faults screens versions clean
 .PHONY: .quick-servers .oldest-tests .hosts-tests .libraries-tests .slow-tests
 .DEFAULT_GOAL := help
 
@@ -66,6 +66,7 @@ check: $(VENV)/.installed-dev  ## Check format, lint, import rules and types
 	$(BIN)/ruff check .
 	@report=$$($(BIN)/lint-imports --no-logo 2>&1) || { echo "$$report"; exit 1; }; echo "$$report" | grep '^Contracts:'
 	$(BIN)/mypy
+	$(PY) -m tests.laptops.linux_only
 
 PART := slow
 PARALLEL_PARTS = $(filter-out oldest hosts libraries,$(PART))
@@ -110,6 +111,9 @@ test-newest: programs $(VENV)/.installed-dev  ## Test with the newest Python, Ra
 		CELERY_REQUIREMENT=$$celery $(PY) -m pytest -q tests/acceptance/test_celery_effects.py || status=1; \
 	done; \
 	exit $$status
+
+test-wine: $(VENV)/.installed-dev servers  ## Run tests/laptops with Python for Windows; needs Wine and micromamba
+	@bash .ci/wine $(VENV) $(VENV)-wine $(PY) -m pytest -v -m "" tests/laptops
 
 bench: $(VENV)/.installed-dev  ## Measure flowctl and other systems (BENCH=race ROUNDS=3 JSON=FILE)
 	@sh .ci/servers bench
@@ -157,4 +161,4 @@ format: $(VENV)/.installed-dev  ## Format the code
 	$(BIN)/ruff check --fix .
 
 clean:  ## Remove generated files
-	rm -rf $(VENV) $(VENV)-lowest $(VENV)-servers $(VENV)-libraries $(NEWEST) $(NEWEST)-programs build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .import_linter_cache
+	rm -rf $(VENV) $(VENV)-lowest $(VENV)-servers $(VENV)-libraries $(VENV)-wine $(NEWEST) $(NEWEST)-programs build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .import_linter_cache

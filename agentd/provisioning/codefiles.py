@@ -19,6 +19,7 @@ from msgspec import Struct
 
 from flowctl.base import decoding
 from flowctl.base.clock import SystemClock
+from flowctl.base.text import path_text
 from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
 from flowctl.recipe.syntax.requirements import local_package, packages
 
@@ -95,7 +96,7 @@ def package_digest(requirement: str) -> str:
     Empty where it names none: versions in an index and files of a commit do not change.
     """
     local = local_package(requirement)
-    if local is None or not local.path.startswith("/"):
+    if local is None or not path_text.is_absolute(local.path):
         return ""
     path = local.path
     named = (path, "pyproject.toml", "setup.cfg")

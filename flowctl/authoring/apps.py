@@ -22,6 +22,7 @@ from flowctl.authoring.values import (
     import_location,
     network_values,
 )
+from flowctl.base.text import path_text
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.calls import field_paths
@@ -145,7 +146,7 @@ def _source_keys(app: App, project: str, declared: Mapping[str, Any] | None) -> 
     folder, module = home_of(app)
     if declared and declared.keys() & {"git", "path", "project"}:
         return {"module": module, **declared}
-    inner = folder.removeprefix(project).strip("/")
+    inner = path_text.slashed(folder).removeprefix(path_text.slashed(project)).strip("/")
     path = {} if inner in ("", ".", "src") else {"path": inner}  # agents search both
     return {"project": project, **path, "module": module, **(declared or {})}
 

@@ -6,7 +6,6 @@ a `Member`, and `network_values` turns the members into a recipe. An `App` share
 
 from __future__ import annotations
 
-import posixpath
 import re
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -15,6 +14,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from flowctl.authoring.decorators import NETWORK, PLUGS, PROCESSOR, SOCKET, Edge, Mark
+from flowctl.base.text import path_text
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import socket_name
 
@@ -141,10 +141,10 @@ def import_location(loaded: str, title: str) -> tuple[str, str]:
         remedy = "move it to a file, or give its source: source={...}"
         raise InvalidInput(f"{title} is not in a file that workers can import", remedy=remedy)
     name = _module_name(module, file)
-    folder = posixpath.dirname(file)
+    folder = path_text.split(file)[0]
     above = name.split(".") if _is_package(file) else name.split(".")[1:]
     for _ in above:
-        folder = posixpath.dirname(folder)
+        folder = path_text.split(folder)[0]
     return folder or ".", name
 
 
@@ -153,11 +153,11 @@ def _module_name(module: Any, file: str) -> str:
     if module.__name__ != "__main__":
         return str(module.__name__)
     spec = getattr(module, "__spec__", None)
-    return str(spec.name) if spec else posixpath.basename(file).removesuffix(".py")
+    return str(spec.name) if spec else path_text.split(file)[1].removesuffix(".py")
 
 
 def _is_package(file: str) -> bool:
-    return posixpath.basename(file) == "__init__.py"
+    return path_text.split(file)[1] == "__init__.py"
 
 
 def _mark_of(cls: type, key: str) -> Mark | None:

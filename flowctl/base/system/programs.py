@@ -5,19 +5,22 @@ from __future__ import annotations
 import importlib.util
 import os
 import re
+import shlex
 import shutil
 import sys
 from contextlib import suppress
 from pathlib import Path
 
+_SUFFIX = ".exe" if sys.executable.lower().endswith(".exe") else ""
+
 if sys.platform == "win32":
-    _SCRIPTS, _SUFFIX, _PACKAGES = "Scripts", ".exe", "Lib/site-packages"
+    DEFAULT_EDITOR = "notepad"
     _SYSTEM_VARIABLES: tuple[str, ...] = (
         *("SYSTEMROOT", "SYSTEMDRIVE", "WINDIR", "COMSPEC", "PATHEXT", "TEMP", "TMP"),
         *("USERNAME", "USERPROFILE", "APPDATA", "LOCALAPPDATA", "PROGRAMDATA"),
     )
 else:
-    _SCRIPTS, _SUFFIX, _PACKAGES = "bin", "", "lib/*/site-packages"
+    DEFAULT_EDITOR = "vi"
     _SYSTEM_VARIABLES: tuple[str, ...] = ()
 
 
@@ -26,9 +29,16 @@ def system_variables() -> dict[str, str]:
     return {name: os.environ[name] for name in _SYSTEM_VARIABLES if name in os.environ}
 
 
+def split_command(line: str) -> list[str]:
+    """Return the words of a command line, as `shlex.split` does; backslashes stay on Windows."""
+    return shlex.split(line.replace("\\", "\\\\") if sys.platform == "win32" else line)
+
+
 def scripts_of(environment: Path) -> Path:
     """Return the folder with the programs of a virtual environment."""
-    return environment / _SCRIPTS
+    import sysconfig  # most processes need none
+
+    return Path(sysconfig.get_path("scripts", "venv", {"base": str(environment)}))
 
 
 def program_of(environment: Path, name: str) -> Path:
@@ -43,7 +53,7 @@ def python_of(environment: Path) -> Path:
 
 def base_python(python: Path) -> Path:
     """Return the real path of an interpreter, or of the one below its virtual environment."""
-    if sys.platform == "win32":  # an environment has a launcher there, not a link
+    if sys.platform == "win32" and not python.is_symlink():  # an environment has a launcher
         with suppress(OSError):
             settings = (python.parents[1] / "pyvenv.cfg").read_text("utf-8")
             if home := re.search(r"(?m)^home = (.+)", settings):
@@ -53,7 +63,7 @@ def base_python(python: Path) -> Path:
 
 def package_folders(environment: Path) -> list[Path]:
     """Return the folders with the packages of a virtual environment."""
-    return list(environment.glob(_PACKAGES))
+    return [*environment.glob("lib/*/site-packages"), *environment.glob("Lib/site-packages")]
 
 
 def beside_python(name: str) -> Path:

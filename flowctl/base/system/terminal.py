@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import os
+import signal
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -11,6 +12,8 @@ from contextlib import contextmanager, suppress
 if sys.platform == "win32":
     import msvcrt
 
+    CLOSE_SIGNAL = 21  # SIGBREAK
+    """What a process gets when its terminal is closed."""
     _PROCESS_ESCAPES = 0x4
     """ENABLE_VIRTUAL_TERMINAL_PROCESSING"""
 
@@ -50,6 +53,8 @@ if sys.platform == "win32":
 
 else:
     import termios
+
+    CLOSE_SIGNAL = int(signal.SIGHUP)
 
     def prepare_streams() -> None:
         """Change nothing: the locale selects the encoding."""

@@ -10,6 +10,7 @@ from typing import Annotated
 import typer
 
 from flowctl.base.daemons import log, systemd
+from flowctl.base.system import platforms
 from flowctl.base.system.polling import poll
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.listening import BehindProxy, Certificate, Key, is_unencrypted
@@ -119,6 +120,7 @@ def serve(
             f"the HTTP API needs the package {error.name}",
             remedy="install flowctl with the extra `api`",
         ) from error
+    platforms.require_linux("the HTTP API runs", remedy="start it on a host of the cluster")
     if is_unencrypted(host, certificate, key, behind_proxy=behind_proxy):
         print_message(
             session.flags,

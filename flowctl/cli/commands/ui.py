@@ -187,9 +187,7 @@ def demo(ctx: typer.Context, theme: Theme = "") -> None:
     """
     from flowctl.services.local import demo as service
 
-    platforms.require_daemons()
-
-    session = session_of(ctx)
+    session = _session_for_daemons(ctx)
     _refuse_without_terminal()
     _check_theme(theme)
     _clean_up_at_signals()
@@ -225,9 +223,7 @@ def dev(
     from flowctl.services.local import projects
     from flowctl.services.networks.python_flows import source_argument
 
-    platforms.require_daemons()
-
-    session = session_of(ctx)
+    session = _session_for_daemons(ctx)
     has_cockpit = not log and _can_show_cockpit(session, theme)
     statuses = SimpleQueue[service.Status]()
     recipe = source_argument(recipe, celery=celery or (), django=django)
@@ -258,6 +254,12 @@ def dev(
         _open(session, options | {"statuses": statuses, "hint": hint}, mouse=True)
 
 
+def _session_for_daemons(ctx: typer.Context) -> Session:
+    """Return the session, after a check that this system can run daemons."""
+    platforms.require_daemons()
+    return session_of(ctx)
+
+
 def _can_show_cockpit(session: Session, theme: str) -> bool:
     """Return whether the terminal suits the cockpit; check a theme, or warn that it is unused."""
     is_suitable = _has_terminal() and os.environ.get("TERM") != "dumb"
@@ -277,7 +279,7 @@ def _check_theme(theme: str) -> None:
 
 def _clean_up_at_signals() -> None:
     """Let a closed terminal and SIGTERM clean up as Ctrl-C does."""
-    for number in (signal.SIGHUP, signal.SIGTERM):
+    for number in (terminal.CLOSE_SIGNAL, signal.SIGTERM):
         signal.signal(number, signal.default_int_handler)
 
 
@@ -301,7 +303,7 @@ def _open_report(session: Session, file: Path, options: dict[str, Any], *, mouse
         for part in report.about.missing:
             print_message(session.flags, f"missing in the report: {part}")
         # A closed terminal would end the program at once and leave the copy of the report.
-        signal.signal(signal.SIGHUP, lambda *_: _discard(report.folder))
+        signal.signal(terminal.CLOSE_SIGNAL, lambda *_: _discard(report.folder))
         session.settings = report.settings
         label = f"report {report.about.host} {report.about.created_at:%Y-%m-%d %H:%M} UTC"
         _open(
@@ -315,7 +317,7 @@ def _open_report(session: Session, file: Path, options: dict[str, Any], *, mouse
 
 def _discard(folder: Path) -> None:
     shutil.rmtree(folder, ignore_errors=True)
-    os._exit(128 + signal.SIGHUP)
+    os._exit(128 + terminal.CLOSE_SIGNAL)
 
 
 def _open(session: Session, options: dict[str, Any], *, mouse: bool, **replaced: Any) -> None:

@@ -128,7 +128,7 @@ def _keep(text: str) -> str:
     try:
         file = find_paths(os.environ).logs / "flowctl.log"
         file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-        with file.open("a") as log:
+        with file.open("a", encoding="utf-8", errors="backslashreplace") as log:
             log.write(text)
     except (OSError, Misconfigured):
         return ""

@@ -154,7 +154,9 @@ def _module_files(files: list[str]) -> dict[str, str]:
     for folder in sys.path:
         start = os.path.join(os.path.realpath(folder), "")
         for file in (file for file in files if file.startswith(start)):
-            parts = re.sub(r"(?:/__init__)?\.py$", "", file[len(start) :]).split("/")
+            parts = re.sub(
+                r"(?:/__init__)?\.py$", "", file[len(start) :].replace(os.sep, "/")
+            ).split("/")
             if all(part.isidentifier() for part in parts):
                 files_by_name.setdefault(".".join(parts), file)
     return files_by_name

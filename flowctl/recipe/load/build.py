@@ -9,7 +9,6 @@ value, which would look like a missing one.
 
 from __future__ import annotations
 
-import posixpath
 import re
 import zlib
 from collections import Counter
@@ -19,6 +18,7 @@ from typing import Any
 
 from msgspec import structs
 
+from flowctl.base.text import path_text
 from flowctl.model.addresses import address_prefix
 from flowctl.model.networks import source as sources
 from flowctl.model.networks.flow import (
@@ -201,7 +201,7 @@ def _env_file(values: Values, folder: str) -> EnvFile:
         return EnvFile(path="", secret=values.get("secret", SHELL_SECRET), shell=names)
     parts = [part for part in re.findall("[A-Za-z0-9_]+", values["path"]) if part != "env"]
     secret = values.get("secret") or f"env-file-{'-'.join(parts)[-50:]}".rstrip("-")
-    return EnvFile(path=posixpath.normpath(posixpath.join(folder, values["path"])), secret=secret)
+    return EnvFile(path=path_text.join(folder, values["path"]), secret=secret)
 
 
 def plug_within(network: str, values: Values) -> PlugSpec:
@@ -293,7 +293,7 @@ def _source(
     if kind is SourceKind.GIT:
         fields["url"] = fields.pop("git")
     elif (key := "project" if kind is SourceKind.PROJECT else "path") in fields:
-        fields[key] = posixpath.normpath(posixpath.join(folder, fields[key]))
+        fields[key] = path_text.join(folder, fields[key])
     return Source(kind=kind, **fields)
 
 

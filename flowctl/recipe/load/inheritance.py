@@ -8,10 +8,11 @@ Files are counted from 0. An `owner` is the path of a processor, or `()` for the
 
 from __future__ import annotations
 
-import posixpath
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
+
+from flowctl.base.text import path_text
 
 KeyPath = tuple[str, ...]
 Values = Mapping[str, Any]
@@ -84,7 +85,7 @@ def entry_name(file: Values | None, folder: str) -> str:
     ('/shop/.env', '{shell: [A, B]}')
     """
     if file and "path" in file:
-        return posixpath.normpath(posixpath.join(folder, file["path"]))
+        return path_text.join(folder, file["path"])
     names = ", ".join(filter(None, (file or {}).get("shell", ())))
     return names and f"{{shell: [{names}]}}"
 

@@ -8,13 +8,13 @@ The argument `path` is a tuple of keys, since names of variables and labels may 
 
 from __future__ import annotations
 
-import posixpath
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from msgspec.structs import replace
 
+from flowctl.base.text import path_text
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.networks.schedule import Schedule
 from flowctl.recipe.load.build import TIMES, Values, plug_within
@@ -228,7 +228,7 @@ class Merger:
             text = requirements.resolve_relative(folder, text)
         elif any(kind is path for path in _PATHS):
             # Relative again, since the name of a secret is derived from the path of its file.
-            text = posixpath.relpath(posixpath.join(folder, text), self._base)
+            text = path_text.relative(path_text.join(folder, text), self._base)
         return node if text == node.text else replace(node, text=text, value=text)
 
 

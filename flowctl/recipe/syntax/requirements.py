@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 from urllib.parse import quote, unquote, urlsplit
 
+from flowctl.base.text import path_text
 from flowctl.model.networks.source import SourceKind
 
 ARCHIVES = (".whl", ".zip", ".tar", ".tgz", ".gz", ".bz2", ".xz", ".tbz", ".txz", ".tlz", ".lzma")
@@ -140,7 +141,7 @@ def resolve_relative(folder: str, line: str) -> str:
     local = next(map(local_package, packages([line])), None)
     if local is None or local.path.startswith("/") or not folder:
         return line
-    path = posixpath.normpath(posixpath.join(folder, local.path))
+    path = path_text.join(folder, local.path)
     if local.before or local.after.startswith("#"):
         return f"{local.before}file://{quote(path)}{local.after.replace(';', ' ;', 1)}"
     return path + local.after

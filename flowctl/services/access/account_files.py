@@ -49,7 +49,7 @@ def certificates_of(context: Context) -> dict[str, str]:
     for file in _files(context):
         if not file.is_of_client:
             with suppress(OSError):
-                if text := _public_parts(Path(file.path).read_text(errors="replace")):
+                if text := _public_parts(Path(file.path).read_text("utf-8", errors="replace")):
                     certificates[file.path] = text
     return certificates
 

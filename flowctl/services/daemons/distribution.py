@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from importlib.metadata import Distribution, PackageNotFoundError, distribution, distributions
-from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
 from flowctl.base.distributions import CLIENT, CLUSTER
+from flowctl.base.system.files import path_in_url
 
 REINSTALL = "install it again from its checkout or wheel: pip install --force-reinstall PATH"
 REINSTALL_BOTH = "install both in one version: pip install --force-reinstall PATH PATH/.ci/client"
@@ -32,7 +32,9 @@ def direct_requirement() -> str:
     texts = (installed.read_text("direct_url.json") for installed in distributions(name=CLUSTER))
     origin = json.loads(next(filter(None, texts), "{}"))
     url = origin.get("url", "")
-    if not url or (url.startswith("file:") and not Path(unquote(urlsplit(url).path)).exists()):
+    if not url or (
+        url.startswith("file:") and not path_in_url(unquote(urlsplit(url).path)).exists()
+    ):
         return ""
     if vcs := origin.get("vcs_info"):
         url = f"{vcs['vcs']}+{url}@{vcs['commit_id']}"

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import os
-import shlex
 import subprocess
 import sys
 import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 
+from flowctl.base.system.programs import DEFAULT_EDITOR, split_command
 from flowctl.base.text import texts
 from flowctl.errors import InvalidInput, Refused
 
@@ -32,7 +32,7 @@ def edit_text(text: str, suffix: str, environ: Mapping[str, str] | None = None) 
         raise InvalidInput(
             "no terminal for an editor", remedy="set EDITOR to a program that needs none"
         )
-    command = shlex.split(named or "vi")
+    command = split_command(named or DEFAULT_EDITOR)
     with tempfile.TemporaryDirectory(prefix="flowctl-") as folder:
         file = Path(folder) / f"edit{suffix}"
         file.write_text(text, encoding="utf-8")

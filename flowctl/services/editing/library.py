@@ -97,7 +97,7 @@ def builtin() -> tuple[LibraryEntry, ...]:
     entries = []
     for file in _FOLDER.glob("*.yaml"):
         name, _, version = file.stem.partition("@")
-        spec = recipe_reading.parse_recipe(file.read_text(), str(file), _FOLDER).spec
+        spec = recipe_reading.parse_recipe(file.read_text("utf-8"), str(file), _FOLDER).spec
         text = " ".join(processor.description for processor in spec.processors)
         entry = LibraryEntry(name=name, version=int(version), description=text, recipe=spec)
         entries.append(entry)

@@ -138,7 +138,7 @@ def _apps(root: Path) -> Iterator[Found]:
     with suppress(OSError):
         for path, _ in islice(file_statuses(str(root)), MAX_FILES):
             file = Path(path)
-            if file.suffix != ".py" or _TEST.search(str(file.relative_to(root.resolve()))):
+            if file.suffix != ".py" or _TEST.search(file.relative_to(root.resolve()).as_posix()):
                 continue
             text = source_text(path) or ""
             if not _IMPORT.search(text):

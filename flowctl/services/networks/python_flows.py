@@ -188,7 +188,7 @@ def _application(
 ) -> Recipe:
     """Return the recipe of a Celery or Django application, which `files` refine."""
     project = project_around(Path.cwd())
-    inner = str(Path.cwd().relative_to(project))
+    inner = Path.cwd().relative_to(project).as_posix()
     source = {
         "project": str(project),
         **({} if inner == "." else {"path": inner}),

@@ -20,6 +20,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from flowctl.base.system.file_names import slashed
 from flowctl.base.text import texts
 from flowctl.base.text.formatting import first_of, printable
 from flowctl.errors import FlowError, InvalidInput, Refused
@@ -357,7 +358,7 @@ def _own_packages(folder: Path, report: Report) -> set[str]:
     They are watched by name, because the search for files can reach its limit in folders of data.
     """
     top = os.path.join(folder.resolve(), "")  # noqa: PTH118
-    inner = (file.removeprefix(top) for file in report.modules if file.startswith(top))
+    inner = (slashed(file.removeprefix(top)) for file in report.modules if file.startswith(top))
     return {path.partition("/")[0] for path in inner if "/" in path and "-packages/" not in path}
 
 
@@ -399,7 +400,7 @@ def _inner_folders(source: Source) -> list[str]:
     start = root / source.path
     named = filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep))
     inner = (start / path for path in named if (start / path).resolve().is_relative_to(root))
-    return [os.path.relpath(path, start) for path in inner]
+    return [slashed(os.path.relpath(path, start)) for path in inner]
 
 
 def _read(source: Source, path: str) -> str | None:

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
+from flowctl.base.system.file_names import slashed
 from flowctl.base.text.dotenv_files import is_dotenv
 from flowctl.base.text.formatting import first_of, printable
 from flowctl.model.networks.flow import ProcessorSpec, Source
@@ -73,7 +74,7 @@ class CopyDifferences:
         modules = {}
         for file in {*self._report.modules} & {*self._uploaded}:
             with suppress(OSError):  # the upload reports it
-                modules[os.path.relpath(file, self._root)] = Path(file).read_bytes()
+                modules[slashed(os.path.relpath(file, self._root))] = Path(file).read_bytes()
         return modules
 
     def lacking(self, replaced: Collection[str]) -> list[str]:
@@ -130,9 +131,11 @@ class CopyDifferences:
         Installed packages and bytecode are left out.
         """
         root = self._root
-        inner = (Path(file).relative_to(root) for file in files if file.startswith(f"{root}/"))
+        inner = (
+            Path(file).relative_to(root) for file in files if file.startswith(f"{root}{os.sep}")
+        )
         return sorted(
-            printable(str(path))
+            printable(path.as_posix())
             for path in inner
             if not {"site-packages", "__pycache__", ".git"} & {*path.parts}
             and not path.parent.name.endswith((".egg-info", ".dist-info"))

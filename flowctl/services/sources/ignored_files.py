@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 from pathspec import GitIgnoreSpec
 
+from flowctl.base.system import file_names
 from flowctl.base.text import texts
 from flowctl.errors import NotText
 from flowctl.services.sources.git_code import git_environment
@@ -55,7 +56,7 @@ class Ignored:
 
     rules: tuple[Rule, ...]
     by_git: frozenset[str] | None
-    """The absolute paths that git ignores; None where the rules decide."""
+    """The keys of the absolute paths that git ignores; None where the rules decide."""
 
     @classmethod
     def of_project(cls, root: Path) -> Ignored:
@@ -70,17 +71,19 @@ class Ignored:
         if os.path.lexists(folder / ".git"):  # such as a submodule
             return Ignored(rules, _query_git(folder))
         # Git lists nothing inside of an ignored folder, which `exclude` may have taken back.
-        return Ignored(rules, None if str(folder) in (self.by_git or ()) else self.by_git)
+        is_ignored = file_names.key(str(folder)) in (self.by_git or ())
+        return Ignored(rules, None if is_ignored else self.by_git)
 
     def has(self, path: str, *, is_folder: bool) -> bool:
         """Return whether an entry of the folder is ignored."""
         if self.by_git is None:
             return bool(verdict(path, is_folder, self.rules))
-        return path in self.by_git
+        return file_names.key(path) in self.by_git
 
 
 def verdict(path: str, is_folder: bool, rules: Sequence[Rule]) -> bool | None:
     """Return whether the last rule that matches a path ignores it; None if none matches."""
+    path = file_names.slashed(path)
     for folder, pattern, is_negated, is_for_folders in reversed(rules):
         if (is_folder or not is_for_folders) and pattern.search(path[len(folder) :] + _END):
             return not is_negated
@@ -100,10 +103,9 @@ def rules_of(folder: Path, lines: Iterable[str]) -> Iterator[Rule]:
                     yield Rule(prefix, compiled.regex, not compiled.include, text.endswith("/"))
 
 
-def _query_git(folder: Path) -> frozenset[str] | None:
-    """Return the paths that git ignores; None if it cannot tell, or ignores the whole folder."""
-    command = ["git", "-c", "core.fsmonitor=false", "ls-files", "-z"]
-    command += ["--others", "--ignored", "--exclude-standard", "--directory"]
+def list_files(folder: Path, *options: str) -> list[str] | None:
+    """Return the entries of `git ls-files` with these options; None if it fails."""
+    command = ["git", "-c", "core.fsmonitor=false", "ls-files", "-z", *options]
     try:
         output = subprocess.run(
             command,
@@ -116,10 +118,19 @@ def _query_git(folder: Path) -> frozenset[str] | None:
         ).stdout
     except (OSError, subprocess.SubprocessError):
         return None
-    paths = {folder / name for name in os.fsdecode(output).split("\0") if name}
+    return [entry for entry in os.fsdecode(output).split("\0") if entry]
+
+
+def _query_git(folder: Path) -> frozenset[str] | None:
+    """Return the paths that git ignores; None if it cannot tell, or ignores the whole folder."""
+    names = list_files(folder, "--others", "--ignored", "--exclude-standard", "--directory")
+    if names is None:
+        return None
+
+    paths = {folder / name for name in names}
     # Git also lists a folder that no pattern matches, with its files, if all of them are ignored.
     paths -= {path.parent for path in paths}
-    return None if folder in paths else frozenset(map(str, paths))
+    return None if folder in paths else frozenset(file_names.key(str(path)) for path in paths)
 
 
 def _outer_rules(root: Path) -> list[Rule]:

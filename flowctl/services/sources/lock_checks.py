@@ -100,7 +100,8 @@ def _is_static_workspace(folder: Path) -> bool:
     `--no-build` applies to path dependencies, but not to the project and the other members.
     """
     if any(
-        pyproject.is_member(_table(top), str(folder.relative_to(top))) for top in folder.parents
+        pyproject.is_member(_table(top), folder.relative_to(top).as_posix())
+        for top in folder.parents
     ):
         return False
     table = _table(folder)

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from flowctl.base.system import ssh_calls
+from flowctl.base.system.file_names import slashed
 from flowctl.base.text import texts
 from flowctl.base.text.formatting import first_of, printable
 from flowctl.errors import Denied, FlowError, InvalidInput, NotFound, NotText, Refused
@@ -136,7 +137,7 @@ class ProjectCode:
             for top in outer_folders:
                 with suppress(OSError, NotText):
                     outer = texts.decode((top / "pyproject.toml").read_bytes(), "pyproject.toml")
-                    member = os.path.relpath(spec.source.project, top)
+                    member = slashed(os.path.relpath(spec.source.project, top))
                     detect.check_workspace(listed, outer, str(top), member)
         except InvalidInput as error:
             raise Refused(f"processor {spec.name}: {error.message}", remedy=error.remedy) from error
@@ -354,21 +355,22 @@ def _is_loaded(source: Source) -> bool:
 def _loaded_files(root: Path) -> set[str]:
     """Return the files of a project that this process has imported, without installed packages."""
     files = (getattr(module, "__dict__", {}).get("__file__") for module in [*sys.modules.values()])
-    environments = tuple(f"{prefix}/" for prefix in (sys.prefix, sys.base_prefix))
+    top = f"{slashed(root)}/"
+    prefixes = (f"{slashed(prefix)}/" for prefix in (sys.prefix, sys.base_prefix))
+    environments = tuple(prefix for prefix in prefixes if prefix.startswith(top))
     return {
-        file.removeprefix(f"{root}/")
-        for file in files
-        if isinstance(file, str)
-        and file.startswith(f"{root}/")
+        file.removeprefix(top)
+        for file in (slashed(file) for file in files if isinstance(file, str))
+        if file.startswith(top)
         and file.endswith(".py")  # extension modules are built on each host
         and "/site-packages/" not in file
-        and not any(file.startswith(top) and top.startswith(f"{root}/") for top in environments)
+        and not file.startswith(environments)
     }
 
 
 def _outermost_missing(file: str, uploaded: Collection[str]) -> str:
     """Return the folder because of which a file is not uploaded, or else the file."""
-    folders = map(str, reversed(Path(file).parents[:-1]))
+    folders = map(slashed, reversed(Path(file).parents[:-1]))
     return next((folder for folder in folders if folder not in uploaded), file)
 
 

@@ -12,12 +12,14 @@ from contextlib import suppress
 from heapq import nlargest
 from pathlib import Path
 
+from flowctl.base.system import file_names
 from flowctl.base.system.files import write_project_file
 from flowctl.base.text import lfs_pointers
 from flowctl.base.text.formatting import first_of, size
 from flowctl.errors import InvalidInput, TooLarge
 from flowctl.model.networks import snapshots
 from flowctl.model.networks.snapshots import MAX_FILES, MAX_SIZE, FileKind, Upload
+from flowctl.services.sources.git_index import GitIndex
 from flowctl.services.sources.ignored_files import Ignored, rules_of, verdict
 
 _NEVER = frozenset(
@@ -58,19 +60,24 @@ def read_project(
         TooLarge: they exceed a limit; no file has been read then.
         InvalidInput: the folder or one of its files cannot be read.
     """
-    files, skipped = _read_files(folder, exclude, private)
+    index = GitIndex(Path(folder).resolve())
+    files, skipped = _read_files(folder, exclude, private, index)
     if not warns:
         return Upload(*snapshots.pack(files), ())
-    warnings = (*_warnings(skipped, files), *_checkout_warnings(Path(folder), exclude, files))
+    warnings = (
+        *_warnings(skipped, files),
+        *_checkout_warnings(Path(folder), exclude, files),
+        *index.warnings(files),
+    )
     return Upload(*snapshots.pack(files), warnings)
 
 
 def _read_files(
-    folder: str, exclude: Sequence[str], private: Iterable[Path]
+    folder: str, exclude: Sequence[str], private: Iterable[Path], index: GitIndex | None = None
 ) -> tuple[dict[str, tuple[FileKind, bytes]], set[str]]:
     """Return the files by their relative paths, and the paths that cannot be uploaded."""
     root = Path(folder).resolve()
-    hidden = {os.path.realpath(path) for path in private}
+    hidden = {file_names.key(os.path.realpath(path)) for path in private}
     try:
         statuses = _within_limits(root, _walk(root, exclude, hidden))
         files = {
@@ -83,6 +90,8 @@ def _read_files(
             f"cannot read {noun}{error.filename or root}: {error.strerror}",
             remedy="correct `project`" if is_root else _REMEDY,
         ) from error
+    if index:
+        files = index.restore(files)
     code = {path: file for path, file in files.items() if not _SAVED_PLAN.match(file[1])}
     return code, statuses.keys() - files.keys()
 
@@ -116,9 +125,9 @@ def file_statuses(
     Raises OSError.
     """
     root = Path(folder).resolve()
-    hidden = {os.path.realpath(path) for path in private}
+    hidden = {file_names.key(os.path.realpath(path)) for path in private}
     for path, status in _walk(root, exclude, hidden):
-        yield f"{root}/{path}", status
+        yield f"{root}{os.sep}{path.replace('/', os.sep)}", status
 
 
 def _warnings(skipped: Collection[str], files: dict[str, tuple[FileKind, bytes]]) -> Iterator[str]:
@@ -208,7 +217,7 @@ def _walk(
         folder, ignored = pending.pop()
         with os.scandir(folder) as listing:
             for entry in listing:
-                if entry.name in _NEVER or entry.path in hidden:
+                if entry.name in _NEVER or file_names.key(entry.path) in hidden:
                     continue
                 is_folder = entry.is_dir(follow_symlinks=False)
                 is_left_out = verdict(entry.path, is_folder, excluded)
@@ -220,7 +229,10 @@ def _walk(
                     pending.append((Path(entry.path), ignored.inside(Path(entry.path))))
                 elif entry.is_symlink() or entry.is_file():
                     with suppress(FileNotFoundError):  # the temporary file of an editor
-                        yield entry.path[start:], entry.stat(follow_symlinks=False)
+                        yield (
+                            file_names.slashed(entry.path[start:]),
+                            entry.stat(follow_symlinks=False),
+                        )
 
 
 def is_environment(folder: os.PathLike[str]) -> bool:
@@ -261,4 +273,4 @@ def _read(root: Path, path: str, status: os.stat_result) -> tuple[FileKind, byte
     target = os.path.realpath(file)
     if not Path(target).is_relative_to(root):
         return None
-    return "link", os.fsencode(os.path.relpath(target, file.parent))
+    return "link", os.fsencode(file_names.slashed(os.path.relpath(target, file.parent)))

@@ -115,7 +115,7 @@ class _CopyFolder:
     def in_project(self, text: str) -> str:
         """Return a text with the paths that it would have in the project."""
         text = text.replace(str(self.root), str(self._project))
-        return text.replace(f"{self._top}/", "/").replace(str(self._top), "/")
+        return text.replace(f"{self._top}{os.sep}", "/").replace(str(self._top), "/")
 
     def inside(self, home: Report) -> dict[str, str]:
         """Return the settings that point into the project."""

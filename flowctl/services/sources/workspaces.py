@@ -26,7 +26,7 @@ def upload_workspace(processor: dict[str, Any], project: Path) -> None:
     is_default = source.get("project") == str(project) and not has_paths
     if is_default and (top := _workspace_around(project)) != project:
         source["project"] = str(top)
-        source["path"] = str(project.relative_to(top) / source.get("path", ""))
+        source["path"] = (project.relative_to(top) / source.get("path", "")).as_posix()
 
 
 def _workspace_around(project: Path) -> Path:
@@ -38,6 +38,6 @@ def _workspace_around(project: Path) -> Path:
             if (file := top / "pyproject.toml").is_file():
                 from flowctl.recipe.dependencies.detect import is_workspace_of  # loads `packaging`
 
-                is_member = is_workspace_of(texts.read(file), str(project.relative_to(top)))
+                is_member = is_workspace_of(texts.read(file), project.relative_to(top).as_posix())
                 return top if is_member else project
     return project

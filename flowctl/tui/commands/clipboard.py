@@ -65,5 +65,5 @@ def keep(folder: Path, text: str) -> Path:
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     file = folder / "copied"
     file.touch(mode=0o600)
-    file.write_text(text)
+    file.write_text(text, "utf-8")
     return file

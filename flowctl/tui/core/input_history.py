@@ -38,12 +38,12 @@ class InputHistory:
 def _read(file: Path) -> list[str]:
     """Return the newest lines, and truncate a file that is too long."""
     try:
-        lines = file.read_text(errors="replace").splitlines()
+        lines = file.read_text("utf-8", errors="replace").splitlines()
     except OSError:
         return []
     if len(lines) > 2 * MOST:
         with suppress(OSError):
-            file.write_text("".join(f"{line}\n" for line in lines[-MOST:]))
+            file.write_text("".join(f"{line}\n" for line in lines[-MOST:]), "utf-8")
     return lines[-MOST:]
 
 
@@ -52,5 +52,5 @@ def _append(file: Path, line: str) -> None:
     with suppress(OSError):
         file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         file.touch(mode=0o600)
-        with file.open("a") as stream:
+        with file.open("a", encoding="utf-8") as stream:
             stream.write(f"{line}\n")

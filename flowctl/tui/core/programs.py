@@ -57,7 +57,7 @@ def answer(
             env=env,
             stdin=subprocess.DEVNULL,
             capture_output=True,
-            text=True,
+            encoding="utf-8",
             errors="replace",
             timeout=RUN_TIMEOUT,
             check=False,

@@ -1,0 +1,101 @@
+"""Restores in an upload what git knows of a project and the checkout on a laptop has lost.
+
+Windows has no executable files, and git writes links there as text and lines with CRLF. On Windows
+and macOS, names that differ only in case are one file.
+"""
+
+from __future__ import annotations
+
+import os
+import posixpath
+import re
+from collections import defaultdict
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from flowctl.base.system import file_names
+from flowctl.base.text.formatting import first_of
+from flowctl.model.networks.snapshots import FileKind
+from flowctl.services.sources.ignored_files import list_files
+
+Files = dict[str, tuple[FileKind, bytes]]
+"""The kind and the content of files, by their relative paths."""
+_EXECUTABLE = "100755"
+_LINK = "120000"
+_LINE = re.compile(r"(\d+) \w+ \d\ti/(\S*) +w/(\S*) +attr/([^\t]*)\t(.+)", re.DOTALL)
+
+
+class _Tracked(NamedTuple):
+    mode: str
+    has_added_returns: bool
+    """Whether its lines end with CRLF here, and with LF in a checkout on Linux."""
+
+
+class GitIndex:
+    """The tracked files of a project; none outside of a repository, and none are read on Linux."""
+
+    def __init__(self, root: Path) -> None:
+        self._tracked = dict(_read(root)) if file_names.IGNORES_CASE else {}
+
+    def restore(self, files: Files) -> Files:
+        """Return the files as a checkout on Linux has them, without links that lead outside."""
+        if file_names.HAS_MODES:
+            return files
+
+        restored = {path: self._restore(path, *file) for path, file in files.items()}
+        return {path: file for path, file in restored.items() if file}
+
+    def _restore(self, path: str, kind: FileKind, content: bytes) -> tuple[FileKind, bytes] | None:
+        tracked = self._tracked.get(path, _Tracked("", has_added_returns=False))
+        if kind == "link":
+            return kind, content
+
+        if tracked.mode == _LINK:
+            folder = posixpath.dirname(path)
+            target = posixpath.normpath(posixpath.join(folder, content.decode(errors="replace")))
+            if target.split("/")[0] in ("", ".."):
+                return None
+            return "link", posixpath.relpath(f"/{target}", f"/{folder}").encode()
+
+        if tracked.has_added_returns:
+            content = content.replace(b"\r\n", b"\n")
+        return "executable" if tracked.mode == _EXECUTABLE else "file", content
+
+    def warnings(self, files: Files) -> Iterator[str]:
+        """Yield a warning for each kind of difference that remains."""
+        spellings = defaultdict(list)
+        for path in self._tracked:
+            spellings[file_names.key(path)].append(path)
+
+        uploaded = {*map(file_names.key, files)}
+        twins = [paths for key, paths in spellings.items() if paths[1:] and key in uploaded]
+        if twins:
+            yield (
+                "this machine has only one file for names that differ only in case: "
+                f"{first_of([' = '.join(paths) for paths in twins])}; rename them"
+            )
+
+        scripts = [
+            path
+            for path, (_, content) in sorted(files.items())
+            if content.startswith(b"#!") and not path.endswith(".py") and path not in self._tracked
+        ]
+        if scripts and not file_names.HAS_MODES:
+            yield (
+                f"hosts cannot execute {first_of(scripts)}, because Windows has no such "
+                "permission; run `git add --chmod=+x FILE`"
+            )
+
+
+def _read(root: Path) -> Iterator[tuple[str, _Tracked]]:
+    if not any(os.path.lexists(folder / ".git") for folder in (root, *root.parents)):
+        return
+
+    options = ("--stage", "--eol")
+    # Old releases of git refuse the first form.
+    lines = list_files(root, *options, "--recurse-submodules") or list_files(root, *options)
+    for match in filter(None, map(_LINE.fullmatch, lines or ())):
+        mode, in_index, here, attributes, path = match.groups()
+        has_added_returns = (in_index, here) == ("lf", "crlf") and "eol=crlf" not in attributes
+        yield path, _Tracked(mode, has_added_returns)
