@@ -158,7 +158,7 @@ def test_a_project_is_applied_to_a_cluster_and_called(project: Laptop, cluster: 
 
 def test_commands_that_start_daemons_name_the_ways_that_work(project: Laptop) -> None:
     for command in (["up"], ["demo"], ["dev"], ["run", "shop.tasks:app", "-i", 'total="cup"']):
-        message = project.flowctl(*command, code=exit_codes.REFUSED)
+        message = project.flowctl(*command, code=exit_codes.CONFLICT)
 
         assert f"only on Linux, not on {project.name}" in message
         assert "--local" in message
