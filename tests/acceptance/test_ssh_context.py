@@ -16,7 +16,10 @@ import sys
 import termios
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from datetime import UTC, datetime
+from importlib.resources import files
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any
 
 import psutil
@@ -24,6 +27,7 @@ import pytest
 
 import flowctl
 from flowctl.base import exit_codes
+from flowctl.features.hosts.services import ssh
 from tests.servers import sshd
 from tests.servers.sshd import SshServer
 from tests.support import warm_cli
@@ -73,6 +77,13 @@ app = Celery("mail")
 def deliver(address):
     return address
 """
+IMPATIENT = """
+from flowctl.__main__ import main
+from flowctl.cli.ssh import client
+
+client.SILENCE = 4.0
+main()
+"""
 
 
 class Runner:
@@ -117,11 +128,12 @@ class Runner:
 
     @contextmanager
     def start(
-        self, *words: str, env: Any = None, **streams: Any
+        self, *words: str, env: Any = None, is_impatient: bool = False, **streams: Any
     ) -> Iterator[subprocess.Popen[bytes]]:
         pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE) | streams
+        program = ("-c", IMPATIENT) if is_impatient else ("-m", "flowctl")
         with subprocess.Popen(
-            [sys.executable, "-m", "flowctl", *words], env=self.env | (env or {}),
+            [sys.executable, *program, *words], env=self.env | (env or {}),
             cwd=self.project, start_new_session=True, **pipes,
         ) as process:  # fmt: skip
             try:
@@ -304,7 +316,7 @@ def test_the_command_on_the_host_ends_with_its_client(runner: Runner, end: str) 
 
 
 @contextmanager
-def on_terminal(runner: Runner, *words: str) -> Iterator[tuple[Any, Any]]:
+def on_terminal(runner: Runner, *words: str, **options: Any) -> Iterator[tuple[Any, Any]]:
     """Yield a process, and a function that waits for a text and then types."""
     keyboard, terminal = pty.openpty()
     termios.tcsetwinsize(terminal, (40, 140))
@@ -320,7 +332,7 @@ def on_terminal(runner: Runner, *words: str) -> Iterator[tuple[Any, Any]]:
         os.write(keyboard, typed.encode())
 
     streams = dict.fromkeys(("stdin", "stdout", "stderr"), terminal)
-    with runner.start(*words, env={"TERM": "xterm"}, **streams) as process:
+    with runner.start(*words, env={"TERM": "xterm"}, **options, **streams) as process:
         os.close(terminal)
         yield process, answer
     os.close(keyboard)
@@ -347,6 +359,101 @@ def test_the_cockpit_runs_on_a_terminal_of_the_host(runner: Runner) -> None:
         answer("shop", ":quit\r")
         answer("\x1b[?1049l", "")
         assert process.wait(TIMEOUT) == 0
+
+
+@contextmanager
+def sharing_connections(runner: Runner) -> Iterator[None]:
+    """Let `ssh` offer its connection to later ones, as many users do."""
+    config = runner.server.home / ".ssh/config"
+    before = config.read_text()
+
+    with TemporaryDirectory(dir="/tmp") as folder:  # the path of a socket must be short
+        config.write_text(f"ControlMaster auto\nControlPath {folder}/s\n{before}")
+        try:
+            yield
+        finally:
+            config.write_text(before)
+
+
+@contextmanager
+def own_session(runner: Runner) -> Iterator[subprocess.Popen[bytes]]:
+    """Yield an `ssh` of the user, which returns its input."""
+    words = ["ssh", *ssh.arguments(runner.server.address), "cat"]
+    pipe = subprocess.PIPE
+
+    with subprocess.Popen(words, env=runner.env, stdin=pipe, stdout=pipe, bufsize=0) as process:
+        try:
+            assert echoes(process)
+            yield process
+        finally:
+            process.kill()
+
+
+def echoes(process: subprocess.Popen[bytes]) -> bool:
+    process.stdin.write(b"1\n")
+    return process.stdout.readline() == b"1\n"
+
+
+@contextmanager
+def silent_network(runner: Runner) -> Iterator[None]:
+    """Stop the processes of the test's sshd that carry connections."""
+    below = psutil.Process(runner.server.process.pid).children(recursive=True)
+    carriers = [process for process in below if process.name().startswith("sshd")]
+
+    for process in carriers:
+        process.suspend()
+    try:
+        yield
+    finally:
+        for process in carriers:
+            process.resume()
+
+
+def test_a_later_connection_of_the_user_survives_the_command(runner: Runner) -> None:
+    call = runner.start("call", "shop/echo", "--each", "-", bufsize=0)
+    with sharing_connections(runner), call as process:
+        assert echoes(process)
+
+        with own_session(runner) as session:
+            process.stdin.close()
+            assert process.wait(TIMEOUT) == 0
+            assert echoes(session)
+
+
+def test_a_silent_shared_connection_ends_both_sides(runner: Runner) -> None:
+    call = runner.start("call", "shop/echo", "--each", "-", is_impatient=True, bufsize=0)
+    with sharing_connections(runner), own_session(runner) as session, call as process:
+        assert echoes(process)
+        (on_host,) = runner.sessions()
+
+        with silent_network(runner):
+            assert process.wait(TIMEOUT) == exit_codes.UNREACHABLE
+            until(lambda: has_ended(on_host), "the command ends")
+
+        assert echoes(session)
+
+
+def test_a_silent_connection_ends_both_sides_of_the_cockpit(runner: Runner) -> None:
+    with on_terminal(runner, "ui", is_impatient=True) as (process, answer):
+        answer("shop", "")
+        on_host = runner.sessions()
+
+        with silent_network(runner):
+            answer("was lost", "")
+            assert process.wait(TIMEOUT) == exit_codes.UNREACHABLE
+            until(lambda: all(map(has_ended, on_host)), "the cockpit ends")
+
+
+def test_times_are_in_the_zone_of_the_user(runner: Runner) -> None:
+    # A file that the host cannot read, as it cannot read the /etc/localtime of the runner.
+    zone = runner.folder / "localtime"
+    zone.write_bytes(files("tzdata").joinpath("zoneinfo/America/New_York").read_bytes())
+
+    runner.ok("schedule", "set", "shop/settings", "--at", "2099-07-01T18:00", TZ=str(zone))
+
+    (schedule,) = json.loads(runner.ok("ls", "schedules", "-o", "json"))["items"]
+    assert datetime.fromisoformat(schedule["next"]) == datetime(2099, 7, 1, 22, tzinfo=UTC)
+    assert "2099-07-02 07:00" in runner.ok("ls", "schedules", TZ="Asia/Tokyo")
 
 
 def test_unknown_and_changed_host_keys_are_refused(runner: Runner, tmp_path: Path) -> None:

@@ -12,6 +12,7 @@ from pathlib import Path
 import psutil
 import pytest
 
+from flowctl.base.system import ssh_processes
 from flowctl.errors import Denied, TimedOut, Unavailable
 from flowctl.features.hosts.services import host_install, ssh
 from flowctl.features.hosts.services.addresses import HostAddress
@@ -160,6 +161,18 @@ def test_a_lost_connection_fails_and_is_not_opened_again(node: SshServer) -> Non
             with pytest.raises(Unavailable, match="the connection was lost"):
                 shell.run(["true"])
     assert logins(node) == before + 1
+
+
+def test_each_command_logs_in_where_ssh_cannot_share_connections(
+    node: SshServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(ssh_processes, "CAN_SHARE_CONNECTIONS", False)
+    before = logins(node)
+
+    with reach("direct", report=print) as shell:
+        assert [shell.run(["echo", word]) for word in "ab"] == ["a\n", "b\n"]
+
+    assert logins(node) == before + 3
 
 
 def test_hung_command_is_abandoned(tmp_path: Path) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import os
 import re
 import shutil
@@ -11,7 +12,6 @@ import threading
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from subprocess import Popen
 from typing import IO, TextIO
 
 import msgspec
@@ -21,10 +21,10 @@ import flowctl
 from flowctl.base import exit_codes
 from flowctl.base.config.installed_cluster import CURRENT
 from flowctl.base.config.ssh_addresses import login_and_program
-from flowctl.base.system import ssh_calls
+from flowctl.base.system import ssh_calls, time_zones
 from flowctl.cli.frame.session import Session
 from flowctl.cli.frame.streams import mute
-from flowctl.cli.ssh.link import Kind, Link, Request
+from flowctl.cli.ssh.link import HAS_HEARTBEATS, SILENCE, Kind, Link, Request
 from flowctl.errors import FlowError, Misconfigured, OutcomeUnknown, Refused, Unavailable
 from flowctl.features.hosts.rules.host_install import ROOT_PATH, USER_PATH
 from flowctl.features.hosts.services import ssh
@@ -46,8 +46,10 @@ _START = f'p=$1; {_FIND}; "$p" {ssh_calls.OPTION} || "$p" --version'
 """An earlier release refuses the option, and then prints its version in the same form."""
 _START_ON_TERMINAL = f'p=$1; {_FIND}; exec "$p" {ssh_calls.OPTION} "$2"'
 _VERSION = re.compile(rb"flowctl (missing|\d\S*)\s*")
-_PASSED = ("TERM", "COLORTERM", "NO_COLOR", "FORCE_COLOR", "CLICOLOR_FORCE", "TZ")
+_PASSED = ("TERM", "COLORTERM", "NO_COLOR", "FORCE_COLOR", "CLICOLOR_FORCE")
 """The variables that affect the output."""
+_START_TIMEOUT = SILENCE
+"""Seconds for flowctl on the host to print its version."""
 _DRAIN_TIMEOUT = 1.0
 """Seconds to wait for the last messages of `ssh`; a shared connection keeps its stderr open."""
 
@@ -60,8 +62,8 @@ def run(session: Session, words: Sequence[str], *, changes: bool) -> int:
         OutcomeUnknown: it was lost during a command that `changes` something.
         Denied: the host key is unknown or has changed, or the login was refused.
     """
-    with _connected(session) as (reader, writer, complaints):
-        link = ssh_calls.peers["host"] = Link(reader, writer, ssh_calls.ON_CLIENT)
+    with _connected(session) as (link, silence, complaints):
+        ssh_calls.peers["host"] = link
         link.session = session
         ssh_calls.named.update(_names_in(words))
 
@@ -72,8 +74,9 @@ def run(session: Session, words: Sequence[str], *, changes: bool) -> int:
             return ConnectionAbortedError()
 
         link.on_end = outcome
-        request = _request(session, words)
+        request = _request(session, words, silence)
         start = 0 if request.input_size is None else os.lseek(0, 0, os.SEEK_CUR)
+        link.send(Kind.START, msgspec.json.encode(request))  # before the first heartbeat
         link.listen(
             {
                 Kind.STDOUT: partial(_print, link, sys.stdout),
@@ -81,9 +84,10 @@ def run(session: Session, words: Sequence[str], *, changes: bool) -> int:
                 Kind.READ: partial(
                     _send_input, link, None if request.input_size is None else start
                 ),
-            }
+            },
+            silence,
         )
-        link.send(Kind.START, msgspec.json.encode(request))
+
         try:
             raise outcome(*_await_end(link))
         except typer.Exit as end:
@@ -96,14 +100,21 @@ def run(session: Session, words: Sequence[str], *, changes: bool) -> int:
 
 def run_on_terminal(session: Session, words: Sequence[str]) -> int:
     """Run a full-screen command on a terminal of the host, and return its exit code."""
-    with _connected(session):  # for its errors, which `ssh` would only print
-        pass
-    request = _request(session, words)
-    for name in ("COLUMNS", "LINES"):  # the terminal reports each new size
-        del request.variables[name]
     login, program = login_and_program(session.settings.ssh)
-    command = ["sh", "-c", _START_ON_TERMINAL, "sh", program, msgspec.json.encode(request).hex()]
-    return ssh.run_on_terminal(login, command)
+
+    # A terminal cannot carry frames. So another session reports errors, and has the heartbeats.
+    with _connected(session) as (link, silence, _):
+        request = _request(session, words, silence)
+        for name in ("COLUMNS", "LINES"):  # the terminal reports each new size
+            del request.variables[name]
+        encoded = msgspec.json.encode(request)
+
+        if silence:
+            link.send(Kind.WATCH, encoded)
+            link.listen({}, silence)
+
+        command = ["sh", "-c", _START_ON_TERMINAL, "sh", program, encoded.hex()]
+        return ssh.run_on_terminal(login, command, lambda: link.is_lost)
 
 
 def _await_end(link: Link) -> tuple[Kind, bytes]:
@@ -149,23 +160,34 @@ class _Complaints:
 
 
 @contextmanager
-def _connected(session: Session) -> Iterator[tuple[IO[bytes], IO[bytes], _Complaints]]:
-    """Yield the streams of a flowctl of this version on the host."""
+def _connected(session: Session) -> Iterator[tuple[Link, float | None, _Complaints]]:
+    """Yield the link to a flowctl of this version on the host, and its `Request.silence`."""
     login, program = login_and_program(session.settings.ssh)
     with ssh.started(login, ["sh", "-c", _START, "sh", program]) as process:
         assert process.stdout is not None
         assert process.stdin is not None
         assert process.stderr is not None
         complaints = _Complaints(process.stderr)
-        _check_version(process, login, program, complaints)
-        yield process.stdout, process.stdin, complaints
+
+        with ssh.killed_after(_START_TIMEOUT, process):
+            version, has_heartbeats = _read_greeting(process.stdout)
+        _check_version(version, login, program, complaints)
+
+        link = Link(process.stdout, process.stdin, ssh_calls.ON_CLIENT)
+        yield link, SILENCE if has_heartbeats else None, complaints
 
 
-def _check_version(
-    process: Popen[bytes], login: str, program: str, complaints: _Complaints
-) -> None:
-    lines = map(_VERSION.fullmatch, process.stdout or ())
-    version = next((line[1].decode(errors="replace") for line in lines if line), "")
+def _read_greeting(stdout: IO[bytes]) -> tuple[str, bool]:
+    """Return the version on the host, or an empty one, and whether it has heartbeats."""
+    has_heartbeats = False
+    for line in stdout:
+        has_heartbeats |= line.strip() == HAS_HEARTBEATS
+        if version := _VERSION.fullmatch(line):
+            return version[1].decode(errors="replace"), has_heartbeats
+    return "", False
+
+
+def _check_version(version: str, login: str, program: str, complaints: _Complaints) -> None:
     if not version:
         reason = complaints.text() or "it printed nothing"
         raise Unavailable(f"cannot start flowctl on {login}: {reason}")
@@ -181,7 +203,7 @@ def _check_version(
         )
 
 
-def _request(session: Session, words: Sequence[str]) -> Request:
+def _request(session: Session, words: Sequence[str], silence: float | None) -> Request:
     columns, lines = shutil.get_terminal_size()
     variables = {name: os.environ[name] for name in _PASSED if name in os.environ}
     status = os.fstat(0)
@@ -190,10 +212,13 @@ def _request(session: Session, words: Sequence[str]) -> Request:
         words=list(map(os.fsencode, words)),
         variables=variables
         | session.settings.for_ssh_host()
-        | {"COLUMNS": str(columns), "LINES": str(lines)},
+        | {"COLUMNS": str(columns), "LINES": str(lines), "TZ": time_zones.local_zone()},
         terminals=tuple(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr)),
         encoding=sys.stdout.encoding,
         input_size=status.st_size - os.lseek(0, 0, os.SEEK_CUR) if is_file else None,
+        silence=silence,
+        utc_offset=time_zones.utc_offset(),
+        id=os.urandom(8).hex(),
     )
 
 
@@ -217,7 +242,7 @@ def _print(link: Link, stream: TextIO, content: bytes) -> None:
         stream.buffer.flush()
     except OSError as error:
         if stream is sys.stdout:
-            is_closed = isinstance(error, BrokenPipeError)
+            is_closed = error.errno in (errno.EPIPE, errno.EINVAL)  # Windows reports the second
             if not is_closed:
                 _print(
                     link, sys.stderr, f"error: cannot write to stdout: {error.strerror}\n".encode()
@@ -234,9 +259,19 @@ def _send_input(link: Link, start: int | None, request: bytes) -> None:
         try:
             if start is not None:
                 os.lseek(0, start + position, os.SEEK_SET)
-            link.send(Kind.STDIN, os.read(0, size))
+            link.send(Kind.STDIN, _read_stdin(size))
         except OSError as error:  # the command must not take a part of the input for all of it
             _print(link, sys.stderr, f"error: cannot read stdin: {error.strerror}\n".encode())
             link.end(Kind.EXIT, bytes([exit_codes.USAGE]))
 
     threading.Thread(target=send, daemon=True).start()
+
+
+def _read_stdin(size: int) -> bytes:
+    # Unlike `os.read`, this returns UTF-8 from a console of Windows.
+    with open(0, "rb", buffering=0, closefd=False) as stdin:
+        part: bytes | None = stdin.read(size)
+
+    if part is None:
+        raise BlockingIOError(errno.EAGAIN, os.strerror(errno.EAGAIN))
+    return part

@@ -1,6 +1,7 @@
 """The host's end: runs one command line of a client, with the client's streams.
 
-It stores nothing but what the command does. If the connection ends, the command is interrupted.
+It stores nothing but what the command does. If the connection ends or is silent, the command is
+interrupted.
 """
 
 from __future__ import annotations
@@ -20,9 +21,10 @@ from typing import TYPE_CHECKING
 import flowctl
 from flowctl.base import decoding
 from flowctl.base.config.settings import HOST_CONTEXT
-from flowctl.base.system import ssh_calls
+from flowctl.base.system import ssh_calls, ssh_processes, time_zones
 from flowctl.cli.frame.session import Session
-from flowctl.cli.ssh.link import Kind, Link, Request
+from flowctl.cli.frame.streams import write_stderr
+from flowctl.cli.ssh.link import HAS_HEARTBEATS, SILENCE, Kind, Link, Request
 from flowctl.errors import NotFound
 from flowctl.services.control import current_user
 
@@ -30,6 +32,8 @@ if TYPE_CHECKING:
     from _typeshed import ReadableBuffer, WriteableBuffer
 
 _BUFFER = 1 << 18
+_END_TIMEOUT = 5.0
+"""Seconds for a command on a terminal to end before it is killed."""
 
 
 def serve(arguments: Sequence[str], run: Callable[[list[str]], int]) -> int:
@@ -43,10 +47,20 @@ def serve(arguments: Sequence[str], run: Callable[[list[str]], int]) -> int:
     # Programs that the command starts must neither read nor write frames.
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
     os.dup2(2, 1)
-    writer.write(f"\nflowctl {flowctl.__version__}\n".encode())
+
+    writer.write(b"\n%b\nflowctl %b\n" % (HAS_HEARTBEATS, flowctl.__version__.encode()))
     writer.flush()
+
+    giving_up = threading.Timer(SILENCE, os._exit, [0])
+    giving_up.start()
     kind, content = link.receive()
-    if kind is Kind.START:
+    giving_up.cancel()
+
+    if kind is Kind.WATCH:
+        link.listen({}, decoding.decode(content, Request).silence)
+        link.await_answer()
+        _end_command_on_terminal(content.hex())
+    elif kind is Kind.START:
         request = decoding.decode(content, Request)
         ssh_calls.peers["client"] = link
         _connect_streams(link, request)
@@ -55,6 +69,7 @@ def serve(arguments: Sequence[str], run: Callable[[list[str]], int]) -> int:
         sys.stderr.flush()
         link.send(Kind.EXIT, bytes([code]))
         link.close()
+
     # The thread that reads frames holds a lock that an ordinary exit would wait for.
     os._exit(0)
 
@@ -81,11 +96,43 @@ def begin(session: Session) -> None:
                 )
 
 
+def _end_command_on_terminal(argument: str) -> None:
+    """End the flowctl with this last argument, if it still runs; `sshd` may not notice a loss."""
+    import psutil  # slow to import
+
+    commands = [
+        process
+        for process in psutil.process_iter(["cmdline"])
+        if (process.info["cmdline"] or [])[-2:] == [ssh_calls.OPTION, argument]
+    ]
+    for process in commands:
+        with suppress(psutil.Error):
+            process.terminate()
+
+    for process in psutil.wait_procs(commands, _END_TIMEOUT)[1]:
+        with suppress(psutil.Error):
+            process.kill()
+
+
 def _adopt(request: Request) -> list[str]:
     """Take the variables and the command line of the client; return its words."""
     os.environ.update(request.variables, **{HOST_CONTEXT: os.environ.get("FLOWCTL_CONTEXT", "")})
+    if "TZ" in request.variables:
+        _adopt_zone(request.variables["TZ"], request.utc_offset)
+
     sys.argv[1:] = map(os.fsdecode, request.words)
     return sys.argv[1:]
+
+
+def _adopt_zone(zone: str, offset: int | None) -> None:
+    time_zones.adopt(zone)
+
+    if offset is not None and offset != time_zones.utc_offset():
+        time_zones.adopt(time_zones.fixed_zone(offset))
+        write_stderr(
+            "warning: the host does not know the time zone of this machine, so all times have its "
+            "present offset from UTC; set TZ to a name such as Europe/Berlin\n"
+        )
 
 
 def _connect_streams(link: Link, request: Request) -> None:
@@ -102,10 +149,13 @@ def _connect_streams(link: Link, request: Request) -> None:
     )
 
     def interrupt(_content: bytes) -> None:
-        signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGINT)
+        ssh_processes.interrupt_main_thread()
 
     signal.signal(signal.SIGINT, signal.default_int_handler)  # sshd may have ignored it
-    link.listen({Kind.STDIN: source.parts.put, Kind.INTERRUPT: interrupt, Kind.LOST: interrupt})
+    link.listen(
+        {Kind.STDIN: source.parts.put, Kind.INTERRUPT: interrupt, Kind.LOST: interrupt},
+        request.silence,
+    )
 
 
 class _Output(io.RawIOBase):

@@ -2,17 +2,17 @@
 
 So everything in `~/.ssh/config` applies: jump hosts, patterns, included files, certificates, agents
 and the check of host keys. Nothing prompts: an unknown host key or a missing key is an error. All
-commands for a host share one connection. Fabric runs them and passes on their output.
+commands for a host share one connection, except on Windows. Fabric runs them and passes on their
+output.
 """
 
 from __future__ import annotations
 
 import os
+import queue
 import re
-import select
 import shlex
 import shutil
-import signal
 import subprocess
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -22,6 +22,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import IO, Any, NoReturn
 
+from flowctl.base.system import ssh_processes
 from flowctl.base.system.backoff import Backoff
 from flowctl.base.system.polling import poll
 from flowctl.errors import (
@@ -42,8 +43,8 @@ LONG = 900.0
 """Seconds for a command that installs packages or waits for running calls."""
 _POLL = 0.05
 """Seconds between two checks of a running command; fabric's default is costly with many hosts."""
-_LOOK = 500
-"""Milliseconds after which a silent command is checked for being given up."""
+_END_TIMEOUT = 5.0
+"""Seconds for `ssh` to end after the end of its input or output."""
 _PAUSES = Backoff(0.5, 8.0)
 """Maximum seconds before each new attempt if the server refuses more connections at once."""
 _OWN = ("error: ", "try: ")
@@ -58,6 +59,8 @@ _OPTIONS = tuple(
         "RequestTTY=no",
         "RemoteCommand=none",
         "ClearAllForwardings=yes",
+        # Use a shared connection of the user, but never offer one: it would end with the command.
+        "ControlMaster=no",
         "ServerAliveInterval=15",
         "LogLevel=ERROR",
     )
@@ -84,7 +87,8 @@ class _SshProcess:
 
     def __init__(self, program: Sequence[str]) -> None:
         self._program = program
-        self._is_killed = False
+        self._stdout = queue.SimpleQueue[bytes]()
+        self._stderr = queue.SimpleQueue[bytes]()
 
     def exec_command(self, command: str) -> None:
         self._process = subprocess.Popen(
@@ -95,24 +99,24 @@ class _SshProcess:
             bufsize=0,
         )
 
-    def recv(self, size: int) -> bytes:
-        return self._read(self._process.stdout, size)
+        # Threads read, since the streams of a command that is given up may stay open: the process
+        # with the shared connection has them, too.
+        streams = (self._process.stdout, self._stdout), (self._process.stderr, self._stderr)
+        for stream, parts in streams:
+            threading.Thread(target=self._read, args=(stream, parts), daemon=True).start()
 
-    def recv_stderr(self, size: int) -> bytes:
-        return self._read(self._process.stderr, size)
+    @staticmethod
+    def _read(stream: IO[bytes], parts: queue.SimpleQueue[bytes]) -> None:
+        with stream, suppress(OSError):
+            while part := stream.read(1 << 16):
+                parts.put(part)
+        parts.put(b"")
 
-    def _read(self, stream: IO[bytes] | None, size: int) -> bytes:
-        """Read output until the end of the stream, or until the command is given up.
+    def recv(self, _size: int) -> bytes:
+        return self._stdout.get()
 
-        Then the stream may stay open: the process with the shared connection has it, too.
-        """
-        assert stream is not None
-        waiting = select.poll()
-        waiting.register(stream, select.POLLIN)
-        while not waiting.poll(_LOOK):
-            if self._is_killed:
-                return b""
-        return os.read(stream.fileno(), size)
+    def recv_stderr(self, _size: int) -> bytes:
+        return self._stderr.get()
 
     def exit_status_ready(self) -> bool:
         return self._process.poll() is not None
@@ -121,18 +125,17 @@ class _SshProcess:
         return self._process.wait()
 
     def give_up(self) -> None:
-        """End the process, and let the threads that read its output return."""
+        """End the process, and let the threads that wait for its output return."""
         self._process.kill()
         self._process.wait()
-        self._is_killed = True
+
+        self._stdout.put(b"")
+        self._stderr.put(b"")
 
     def close(self) -> None:
-        """Close the streams of an ended process; fabric calls this after a timeout, too."""
+        """End the process if it still runs; fabric calls this after a timeout, too."""
         if self._process.poll() is None:
             self.give_up()
-            return
-        for stream in (self._process.stdout, self._process.stderr):
-            stream.close()  # type: ignore[union-attr]
 
 
 class Shell:
@@ -397,19 +400,28 @@ def reach(address: str, *, key: str = "", report: Callable[[str], None]) -> Iter
     """
     given = ["-i", key, "-o", "IdentitiesOnly=yes"] if key else []
     place = [*given, *arguments(address)]
-    if _is_connected(place):  # ControlMaster in ~/.ssh/config: the user logged in before
-        yield Shell(["ssh", *_OPTIONS, *place], report)
+    plain = ["ssh", *_OPTIONS, *place]
+
+    if not ssh_processes.CAN_SHARE_CONNECTIONS:
+        _end(_connect(plain, address))  # for its errors; each command logs in again
+        yield Shell(plain, report)
         return
+
+    if _is_connected(place):  # ControlMaster in ~/.ssh/config: the user logged in before
+        yield Shell(plain, report)
+        return
+
     # Not in TMPDIR, which may be long: the system limits the names of sockets to about 100
     # characters.
     with TemporaryDirectory(prefix="flowctl-ssh-", dir="/tmp") as folder:
         shared = ["-o", f"ControlPath={folder}/s", "-o", "ControlPersist=no"]
+        # Of an option that is given twice, the first counts.
         connection = _connect(
-            ["ssh", *_OPTIONS, *shared, "-o", "ControlMaster=yes", *place], address
+            ["ssh", "-o", "ControlMaster=yes", *_OPTIONS, *shared, *place], address
         )
         try:
             # If the connection is lost, a command fails instead of opening one of its own.
-            alone = ["-o", "ControlMaster=no", "-o", "ProxyCommand=false"]
+            alone = ["-o", "ProxyCommand=false"]
             yield Shell(["ssh", *_OPTIONS, *shared, *alone, *place], report)
         finally:
             _end(connection)
@@ -428,18 +440,26 @@ def started(address: str, words: Sequence[str]) -> Iterator[subprocess.Popen[byt
         _end(process)
 
 
-def run_on_terminal(address: str, words: Sequence[str]) -> int:
+def run_on_terminal(address: str, words: Sequence[str], is_lost: Callable[[], bool]) -> int:
     """Run a command with the terminal of this process, and return its exit code.
 
     Raises:
-        Unavailable: the connection was lost.
+        Unavailable: the connection was lost, as `ssh` or `is_lost` reports.
     """
     # Of an option that is given twice, the first counts.
     options = ["-o", "RequestTTY=force", *_KNOWN_KEY, *_OPTIONS]
-    code = subprocess.call(["ssh", *options, *arguments(address), shlex.join(words)])
-    if code == _LOST:
-        raise Unavailable(f"the connection to {address} was lost")
-    return code
+
+    with subprocess.Popen(["ssh", *options, *arguments(address), shlex.join(words)]) as process:
+        try:
+            while not is_lost():
+                with suppress(subprocess.TimeoutExpired):
+                    if process.wait(1.0) == _LOST:
+                        break
+                    return process.returncode
+        finally:
+            process.terminate()  # unlike a kill, it lets `ssh` restore the terminal
+
+    raise Unavailable(f"the connection to {address} was lost")
 
 
 def _is_connected(place: Sequence[str]) -> bool:
@@ -466,7 +486,8 @@ def _is_connected(place: Sequence[str]) -> bool:
 
 def _no_ssh() -> Misconfigured:
     return Misconfigured(
-        "the program ssh is not installed here", remedy="apt install openssh-client"
+        "the program ssh is not installed here",
+        remedy="install the client of OpenSSH; on Debian: apt install openssh-client",
     )
 
 
@@ -487,9 +508,9 @@ def _connect(
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
-            # Without a terminal, jump hosts cannot prompt either.
-            start_new_session=True,
             env=os.environ | {"SSH_ASKPASS_REQUIRE": "never"},
+            # So jump hosts cannot prompt either.
+            **ssh_processes.without_terminal(),
         )
         complaint = _await_login(connection)
         if complaint is None:
@@ -501,35 +522,39 @@ def _connect(
 
 def _await_login(connection: subprocess.Popen[bytes]) -> str | None:
     """Return None when the host has accepted the login, else what `ssh` printed."""
-    timer = threading.Timer(CONNECT_TIMEOUT, _kill, [connection])
-    timer.daemon = True
-    timer.start()
-    try:
+    with killed_after(CONNECT_TIMEOUT, connection):
         stdout: IO[bytes] = connection.stdout  # type: ignore[assignment]
         # Start-up files of the shell may print something first.
         if any(line.strip() == _READY for line in stdout):
             return None
-        _, stderr = connection.communicate()
-        return stderr.decode(errors="replace")
+
+    try:
+        _, stderr = connection.communicate(timeout=_END_TIMEOUT)
+    except subprocess.TimeoutExpired as error:  # a silent shared connection keeps stderr open
+        _end(connection)
+        stderr = error.stderr or b""
+    return stderr.decode(errors="replace")
+
+
+@contextmanager
+def killed_after(seconds: float, connection: subprocess.Popen[bytes]) -> Iterator[None]:
+    """Kill `ssh` if the `with` block takes longer; that ends waits for its stdin and stdout."""
+    timer = threading.Timer(seconds, ssh_processes.kill_with_children, [connection])
+    timer.daemon = True
+    timer.start()
+
+    try:
+        yield
     finally:
         timer.cancel()
 
 
-def _kill(connection: subprocess.Popen[bytes]) -> None:
-    """Kill `ssh`, and those that it started for jump hosts."""
-    with suppress(ProcessLookupError):
-        os.killpg(connection.pid, signal.SIGKILL)
-
-
 def _end(connection: subprocess.Popen[bytes]) -> None:
-    # Closing waits for a thread that writes; the timer ends that wait, too.
-    timer = threading.Timer(5.0, _kill, [connection])
-    timer.daemon = True
-    timer.start()
-    with suppress(OSError):
-        connection.stdin.close()  # type: ignore[union-attr]
-    connection.wait()
-    timer.cancel()
+    with killed_after(_END_TIMEOUT, connection):
+        with suppress(OSError):  # closing waits for a thread that writes
+            connection.stdin.close()  # type: ignore[union-attr]
+        connection.wait()
+
     for stream in (connection.stdout, connection.stderr):
         if stream is not None:
             stream.close()
