@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any
 
 from flowctl.client.values import arguments, value_of
-from flowctl.errors import InvalidArguments
+from flowctl.errors import InvalidArguments, InvalidInput
 from flowctl.model.addresses import short_name_of, socket_of
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.flow import Socket
@@ -86,7 +86,11 @@ class ScheduleClient:
         socket = socket_of(stored.socket)
         due = None
         if not (schedule.paused or is_stranded):
-            due = next_due(schedule, stored.handled_until, since=max(stored.handled_until, now))
+            with suppress(InvalidInput):  # a time zone that this machine does not know
+                zone = zone_of(schedule)
+                due = next_due(schedule, stored.handled_until, since=max(stored.handled_until, now))
+                due = due and due.astimezone(zone)
+
         return ScheduleSummary(
             task=short_name_of(socket),
             key=stored.key,
@@ -99,7 +103,7 @@ class ScheduleClient:
             catchup=schedule.catchup.value,
             overlap=schedule.overlap.value,
             paused=schedule.paused,
-            next_at=due and due.astimezone(zone_of(schedule)),
+            next_at=due,
         )
 
 

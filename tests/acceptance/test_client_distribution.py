@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import sys
 import zipfile
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -22,9 +23,10 @@ from tests.support.projects import write
 from tests.support.repositories import Repository
 
 ROOT = Path(__file__).parents[2]
+GUIDE = DOCS / "guides/install.md"
 SOURCES = ("flowctl", "agentd", "schedulerd", "systemd", ".ci/client")
 VERSIONS = ("--constraint", ROOT / "flowctl" / "versions.txt")
-PACKAGES = {"flowctl-client", "cronsim", "msgspec", "peewee", "pika", "psycopg2-binary"}
+PACKAGES = {"flowctl-client", "cronsim", "msgspec", "peewee", "pika", "psycopg2-binary", "tzdata"}
 MORE_TASKS = """
 @dataclass
 class Payment:
@@ -143,7 +145,7 @@ def repository(tmp_path_factory: pytest.TempPathFactory) -> Repository:
     folder = tmp_path_factory.mktemp("source") / "flowctl"
     ignored = shutil.ignore_patterns("__pycache__", "build", "*.egg-info")
     for name in SOURCES:
-        shutil.copytree(ROOT / name, folder / name, symlinks=True, ignore=ignored)
+        shutil.copytree(ROOT / name, folder / name, ignore=ignored)
     for name in ("LICENSE", "README.md", "pyproject.toml"):
         shutil.copy(ROOT / name, folder)
     return Repository(folder)
@@ -152,7 +154,7 @@ def repository(tmp_path_factory: pytest.TempPathFactory) -> Repository:
 @pytest.fixture(scope="module")
 def wheel(repository: Repository, tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("wheel")
-    succeed(find_uv_bin(), "build", "--wheel", repository.folder / ".ci/client", "-o", folder)
+    succeed(find_uv_bin(), "build", repository.folder / ".ci/client", "-o", folder)  # via the sdist
     return next(folder.glob("*.whl"))
 
 
@@ -209,16 +211,56 @@ def test_django_sends_with_the_client_from_git(
     until(lambda: any("charge 18.00" in mail.read_text() for mail in mails.glob("*")), "the mail")
 
 
-def test_a_missing_part_names_the_distribution_that_has_it(wheel: Path, tmp_path: Path) -> None:
+def test_a_missing_part_names_the_extra_that_has_it(wheel: Path, tmp_path: Path) -> None:
     web = Environment(tmp_path / "venv")
     web.uv("install", *VERSIONS, wheel)
     done = run(web.flowctl, "status")
     assert done.returncode == 2
-    assert done.stderr.startswith("error: the command flowctl needs flowctl-cluster, but only")
+    assert done.stderr.startswith("error: the command flowctl needs flowctl-client[cluster], but")
     variables = os.environ | {"FLOWCTL_HOME": str(tmp_path / "home")}
     for part, program in REFUSED.items():
         done = run(web.python, "-c", f"import flowctl; {program}", env=variables)
-        assert f"Misconfigured: {part} needs flowctl-cluster" in done.stderr
+        assert f"Misconfigured: {part} needs flowctl-client[cluster]" in done.stderr
+
+
+def test_a_project_of_uv_needs_only_the_client(repository: Repository, tmp_path: Path) -> None:
+    checkout = shutil.copytree(repository.folder, tmp_path / "flowctl")
+    (settings,) = (text for kind, text in FENCE.findall(GUIDE.read_text()) if "[project]" in text)
+    project = write(tmp_path / "shop", {"pyproject.toml": settings})
+    python = project / ".venv/bin/python"
+    variables = os.environ | {"FLOWCTL_HOME": str(tmp_path / "home"), "UV_PYTHON": sys.executable}
+    in_project = partial(succeed, folder=project, env=variables)
+
+    in_project(find_uv_bin(), "sync")
+    assert "Usage" in in_project(python, "-m", "flowctl", "--help")
+    in_project(python, "-c", "import flowctl\nwith flowctl.LocalFlow(): pass")
+
+    # The checkout moves to another version, and the commands are removed.
+    with (checkout / "flowctl/__init__.py").open("a") as module:
+        module.write("is_newer = True\n")
+    in_project(find_uv_bin(), "sync", "--no-dev")
+    in_project(python, "-c", "from flowctl import App, is_newer")
+    assert "needs flowctl-client[cluster]" in run(python, "-m", "flowctl", "--help").stderr
+
+
+def test_an_editable_client_uses_the_checkout(repository: Repository, tmp_path: Path) -> None:
+    web = Environment(tmp_path / "venv")
+
+    web.pip("install", "--no-deps", "--editable", repository.folder / ".ci/client")
+
+    place = succeed(web.python, "-B", "-c", "import flowctl; print(flowctl.__file__)")
+    assert Path(place.strip()) == repository.folder / "flowctl/__init__.py"
+
+
+def test_uv_can_leave_out_the_driver(wheel: Path, tmp_path: Path) -> None:
+    (override,) = (text for _, text in FENCE.findall(GUIDE.read_text()) if "override-" in text)
+    project = write(tmp_path / "shop", {"pyproject.toml": override})
+    web = Environment(tmp_path / "venv")
+
+    install = ("pip", "install", "--python", web.python, *VERSIONS, wheel)
+    succeed(find_uv_bin(), *install, folder=project)
+
+    assert web.packages() == PACKAGES - {"psycopg2-binary"}
 
 
 def test_both_distributions_share_their_files_and_can_be_repaired(

@@ -12,7 +12,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import yaml
 
+from flowctl.base.config.settings import load
 from tests.servers import standins
 from tests.servers.podman import Podman
 from tests.servers.ports import free_port
@@ -53,10 +55,10 @@ class Composition:
             "RABBITMQ_IMAGE": standins.rabbitmq_server(engine), "RABBITMQ_PORT": str(broker),
         }  # fmt: skip
         self.flowctl = Command(home)
-        self.flowctl.environment |= {
-            "FLOWCTL_STATE": f"postgresql://flowctl:flowctl@127.0.0.1:{state}/flowctl",
-            "FLOWCTL_BROKER": f"amqp://flowctl:flowctl@127.0.0.1:{broker}/",
-        }
+
+        context = (ROOT / "docs/compose.toml").read_text()
+        context = context.replace(":5432/", f":{state}/").replace(":5672/", f":{broker}/")
+        self.flowctl.ok("context", "import", "--use", stdin=context)
 
     def __call__(self, *words: str, stdin: str = "") -> str:
         """Run podman-compose."""
@@ -133,6 +135,21 @@ def check_restart(composition: Composition) -> None:
     composition.await_servers()
     assert json.loads(flowctl.ok("result", call).out) < stopped_at
     assert json.loads(flowctl.ok("call", "price.total", "5").out) == [20, 1000]
+
+
+@pytest.mark.slow
+def test_one_command_selects_the_cluster_of_compose(tmp_path: Path) -> None:
+    flowctl = Command(tmp_path)
+    services = yaml.safe_load((ROOT / "compose.yaml").read_text())["services"]
+
+    flowctl.ok("context", "import", str(ROOT / "docs/compose.toml"), "--use")
+
+    settings = load({"FLOWCTL_HOME": flowctl.environment["FLOWCTL_HOME"]})
+    for name, server in (("state", "postgres"), ("broker", "rabbitmq")):
+        inside = services["scheduler"]["environment"][f"FLOWCTL_{name.upper()}"]
+        (published,) = services[server]["ports"]
+        address = re.sub(r"\$\{\w+:-(\d+)\}:\d+", r"\1", published)
+        assert getattr(settings, name) == inside.replace(f"@{server}/", f"@{address}/")
 
 
 def test_compose_has_the_health_check_of_the_image() -> None:

@@ -31,11 +31,11 @@ def settings(folder: str) -> dict[str, Any]:
     return tomllib.loads((ROOT / folder / "pyproject.toml").read_text())
 
 
-def test_the_client_is_built_like_the_whole_with_five_of_its_packages() -> None:
+def test_the_client_is_built_like_the_whole_with_six_of_its_packages() -> None:
     whole, client = settings("."), settings(".ci/client")
     del whole["tool"]["setuptools"]["data-files"]
     assert client["tool"]["setuptools"] == whole["tool"]["setuptools"]
-    assert client["build-system"] == whole["build-system"]
+    assert client["build-system"]["requires"] == whole["build-system"]["requires"]
     whole, client = whole["project"], client["project"]
     for key in ("entry-points", "requires-python", "license"):
         assert client[key] == whole[key]
@@ -43,8 +43,21 @@ def test_the_client_is_built_like_the_whole_with_five_of_its_packages() -> None:
     extras = whole["optional-dependencies"]
     required = {*client["dependencies"], *client["optional-dependencies"]["s3"]}
     assert required <= {*whole["dependencies"], *extras["postgres"], *extras["s3"]}
-    assert len(client["dependencies"]) <= 5
+    assert len(client["dependencies"]) <= 6
     assert all(any(line.startswith(name) for line in client["dependencies"]) for name in INSTALLED)
+
+
+def test_the_extras_of_the_client_add_the_packages_of_the_whole() -> None:
+    whole, client = settings(".")["project"], settings(".ci/client")["project"]
+    extras = client["optional-dependencies"]
+
+    assert {*extras["cluster"]} == {*whole["dependencies"]} - {*client["dependencies"]}
+    for name in extras.keys() - {"cluster", "s3"}:
+        assert extras[name] == whole["optional-dependencies"][name]
+
+
+def test_the_client_is_built_without_symbolic_links() -> None:
+    assert not [file for file in (ROOT / ".ci/client").iterdir() if file.is_symlink()]
 
 
 @pytest.mark.slow

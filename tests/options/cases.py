@@ -230,7 +230,7 @@ LINES = (
     "context add other --home new --readonly --production --theme light --replace",
     "context add new --ssh deploy@127.0.0.1:1",
     "context add new --state sqlite:////nowhere/s.db --broker embedded:////nowhere/b.db",
-    "context import account.toml --name new",
+    "context import account.toml --name new --use",
     "context import account.toml --replace",
     "context rm other",
     f"agent drain h1 --move {_WAIT}",

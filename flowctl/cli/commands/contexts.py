@@ -16,7 +16,7 @@ from flowctl.cli.frame.completion import complete_context
 from flowctl.cli.frame.handled_options import note_handled
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_sheet, show_table
-from flowctl.cli.frame.session import read_text, session_of
+from flowctl.cli.frame.session import Session, read_text, session_of
 from flowctl.errors import InvalidInput
 from flowctl.output.render.basics.table import Column, Sheet, Table
 from flowctl.services.access import account_files, contexts
@@ -101,6 +101,10 @@ def use(ctx: typer.Context, name: Name) -> None:
     session = session_of(ctx)
     contexts.use(session.own_settings, name)
     show_done(session.flags, "context", name, f"switched to context {name}", {})
+    _report_other_selection(session, name)
+
+
+def _report_other_selection(session: Session, name: str) -> None:
     now = load(uses_host=False)
     if now.context != name:
         print_message(session.flags, f"{now.origin['context']} still selects {now.context} here")
@@ -175,7 +179,7 @@ def add(
 
 @app.command(
     name="import",
-    epilog="flowctl context import\nflowctl context import ana.toml --name prod",
+    epilog="flowctl context import\nflowctl context import ana.toml --name prod --use",
 )
 def import_(
     ctx: typer.Context,
@@ -185,6 +189,9 @@ def import_(
     name: Annotated[str, typer.Option("--name", help="Name for the context on this machine.")] = "",
     replace: Annotated[
         bool, typer.Option("--replace", help="Overwrite the context of this account or name.")
+    ] = False,
+    is_used: Annotated[
+        bool, typer.Option("--use", help="Also make it the default context.")
     ] = False,
 ) -> None:
     """Import a context that `flowctl user add` printed, with the certificates in it."""
@@ -196,8 +203,9 @@ def import_(
         text = read_text(file)
     account_file = account_files.read(text, "stdin" if file == "-" else file)
     imported = account_file.contexts
-    if name and len(imported) > 1:
-        raise InvalidInput(f"--name needs a single context, but {len(imported)} were given")
+    if (name or is_used) and len(imported) > 1:
+        option = "--name" if name else "--use"
+        raise InvalidInput(f"{option} needs a single context, but {len(imported)} were given")
     settings = session.own_settings
     for context in imported:
         usual = account_files.replaced_name(settings, context) if replace else context.name
@@ -209,7 +217,13 @@ def import_(
         show_done(session.flags, "context", added.name, sentence, {})
         for path in account_files.missing_files(added):
             print_message(session.flags, f"warning: its URLs name {path}, which this machine lacks")
-        print_message(session.flags, f"to use it: flowctl context use {added.name}")
+
+        if is_used:
+            contexts.use(settings, added.name)
+            print_message(session.flags, f"switched to context {added.name}")
+            _report_other_selection(session, added.name)
+        else:
+            print_message(session.flags, f"to use it: flowctl context use {added.name}")
 
 
 @app.command(name="rm", epilog="flowctl context rm test")

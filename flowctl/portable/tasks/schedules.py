@@ -43,7 +43,10 @@ class ScheduleSummary:
     overlap: str
     paused: bool
     next_at: datetime | None
-    """The next due time, in the schedule's time zone; None if it is paused, stranded or over."""
+    """The next due time, in the schedule's time zone; None if it is paused, stranded or over.
+
+    It is also None if this machine does not know the time zone.
+    """
 
 
 class UnsavedSchedule(Generic[P]):

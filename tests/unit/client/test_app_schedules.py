@@ -6,9 +6,11 @@ import sys
 from datetime import UTC, date, datetime, timedelta
 
 import pytest
+from msgspec.structs import replace
 
 from flowctl import LocalFlow
 from flowctl.errors import InvalidInput
+from flowctl.model.networks.stored_schedules import ScheduleFilter
 from flowctl.services.records import tags as run_tags
 from tests.support.projects import write
 
@@ -60,6 +62,19 @@ def test_each_schedule_fires_with_its_arguments_zone_and_tags(saas, local_flow):
     call = local_flow._calls("finished", "saas", "tasks.report")[0]
     found = run_tags.of_run(local_flow._control, call.run_id)
     assert [(tag.name, tag.value) for tag in found] == [("tenant", "acme")]
+
+
+def test_a_zone_that_this_machine_lacks_does_not_break_the_list(saas, local_flow):
+    for key in ("known", "unknown"):
+        saas.export.schedule(key, cron="0 8 * * *", timezone="Asia/Calcutta").save(key)
+    schedules = local_flow._control.store.schedules
+    (stored,) = schedules.find(ScheduleFilter(key="unknown"))
+    schedules.save(replace(stored, schedule=replace(stored.schedule, timezone="Asia/Atlantis")))
+
+    known, unknown = saas.app.schedules.list()
+
+    assert f"{known.next_at:%H:%M%z}" == "08:00+0530"
+    assert (unknown.timezone, unknown.next_at) == ("Asia/Atlantis", None)
 
 
 def test_saving_again_keeps_the_due_times_and_the_pause(saas, local_flow):

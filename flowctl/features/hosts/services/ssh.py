@@ -22,7 +22,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import IO, Any, NoReturn
 
-from flowctl.base.system import ssh_processes
+from flowctl.base.system import process_groups, ssh_processes
 from flowctl.base.system.backoff import Backoff
 from flowctl.base.system.polling import poll
 from flowctl.errors import (
@@ -509,8 +509,8 @@ def _connect(
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             env=os.environ | {"SSH_ASKPASS_REQUIRE": "never"},
-            # So jump hosts cannot prompt either.
-            **ssh_processes.without_terminal(),
+            # Without a terminal, jump hosts cannot prompt either.
+            **process_groups.SEPARATE,
         )
         complaint = _await_login(connection)
         if complaint is None:
@@ -539,7 +539,7 @@ def _await_login(connection: subprocess.Popen[bytes]) -> str | None:
 @contextmanager
 def killed_after(seconds: float, connection: subprocess.Popen[bytes]) -> Iterator[None]:
     """Kill `ssh` if the `with` block takes longer; that ends waits for its stdin and stdout."""
-    timer = threading.Timer(seconds, ssh_processes.kill_with_children, [connection])
+    timer = threading.Timer(seconds, process_groups.kill, [connection])
     timer.daemon = True
     timer.start()
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from msgspec import Struct
 
 import flowctl
+from flowctl.base.distributions import CLIENT, CLUSTER
 from flowctl.errors import Refused
 from flowctl.features.hosts.rules.host_install import VERSIONS
 from flowctl.features.hosts.services import systemd_units
@@ -37,9 +38,14 @@ def own() -> Wheel:
     """Return a wheel of this flowctl.
 
     Raises:
-        Refused: it runs without being installed, or flowctl-client has another version.
+        Refused: flowctl-cluster is not installed, or flowctl-client has another version.
     """
     installed = distribution.find_installed()
+    if installed is None and distribution.find_installed(CLIENT):
+        raise Refused(
+            f"hosts get a copy of {CLUSTER}, but this is {CLIENT}",
+            remedy="install it outside of your project: pipx install PATH, with your checkout",
+        )
     if installed is None:
         raise Refused("this flowctl is not installed", remedy=distribution.REINSTALL)
     if mismatch := distribution.version_mismatch():  # its files may need other dependencies
