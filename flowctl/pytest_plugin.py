@@ -6,9 +6,11 @@ pytest loads it in every project whose environment has flowctl, so it imports al
 from __future__ import annotations
 
 import threading
+import traceback
 from collections.abc import Generator, Iterator
 from contextlib import ExitStack
 from functools import partial
+from types import TracebackType
 from typing import TYPE_CHECKING, Any, NoReturn
 
 import pytest
@@ -135,6 +137,26 @@ def pytest_runtest_call(item: pytest.Item) -> None:
         pytest.fail(_refused_in_threads[0])
     if flow := item.stash.get(_FLOW, None):
         flow.check()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_exception_interact(node: pytest.Item, call: pytest.CallInfo[object]) -> None:
+    """Let `--pdb` open in the task whose failure the test has received; `up` leads to the test."""
+    if not (call.excinfo and node.config.getoption("usepdb", False)):
+        return
+
+    from flowctl.errors import CallFailed
+
+    error = call.excinfo.value
+    if not (isinstance(error, CallFailed) and error.__cause__):
+        return
+
+    joined = error.__cause__.__traceback__
+    for frame, line in reversed(list(traceback.walk_tb(call.excinfo.tb))):
+        joined = TracebackType(joined, frame, frame.f_lasti, line)
+
+    error.__traceback__ = joined  # from Python 3.13 on, pytest gives pdb the exception
+    call.excinfo = pytest.ExceptionInfo.from_exception(error)
 
 
 @pytest.fixture

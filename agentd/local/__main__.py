@@ -6,8 +6,14 @@ import logging
 import os
 import signal
 import sys
+from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
+from msgspec.structs import replace
+
+from agentd.local.debugger_clock import debugger_clock
+from agentd.local.debugger_quit import DebuggerQuit, prompts
 from agentd.local.local_control import LocalControl, open_local
 from agentd.local.local_queue import LocalQueue
 from agentd.local.processor_runner import load_runners
@@ -16,6 +22,7 @@ from agentd.runtime.process import die_with
 from flowctl.base.config.settings import load
 from flowctl.errors import FlowError
 from flowctl.model.local_run import Ending, LocalRunRequest, read, write
+from flowctl.services.local.prompt_marker import set_marker
 
 INTERRUPTED = 130
 
@@ -30,9 +37,16 @@ def main(arguments: list[str]) -> int:
         show_log_records()
         for logger_name in ("agentd", "call", "flowctl"):
             logging.getLogger(logger_name).setLevel(logging.WARNING)
-        if not run_request.capture:
-            _show_output()
-        with open_local(load()) as local:
+
+        with ExitStack() as stack:
+            stack.enter_context(debugger_clock.watching(partial(set_marker, file)))
+            if not run_request.capture:
+                _show_output()
+                stack.enter_context(prompts.ending_at_quit())
+            elif sys.breakpointhook is sys.__breakpointhook__:  # an editor has its own
+                sys.breakpointhook = _skip_breakpoint
+
+            local = stack.enter_context(open_local(load()))
             ending = (_compare if run_request.comparison else _run)(local, run_request, file)
     except FlowError as error:
         ending = Ending(trouble=error.message, remedy=error.remedy)
@@ -49,6 +63,11 @@ def _run(local: LocalControl, run_request: LocalRunRequest, file: Path) -> Endin
     local_queue = LocalQueue(local, runners, run_request)
     try:
         local_queue.run()
+    except DebuggerQuit:
+        if not prompts.is_post_mortem:
+            raise
+        prompts.has_quit = False  # the command still reports the failure
+        return replace(local_queue.ending(), stopped="stopped in the debugger")
     finally:
         for runner in runners:
             runner.stop()
@@ -60,6 +79,10 @@ def _compare(local: LocalControl, run_request: LocalRunRequest, _file: Path) -> 
 
     compare(local, run_request)
     return Ending()
+
+
+def _skip_breakpoint(*_arguments: object, **_options: object) -> None:
+    sys.stderr.write("breakpoint() is skipped here; to stop at it, use `flowctl run --local`\n")
 
 
 def _show_output() -> None:

@@ -12,11 +12,14 @@ from collections.abc import Iterable, Sequence
 from itertools import starmap
 from math import inf
 
+from agentd.local.debugger_clock import debugger_clock
+from agentd.local.debugger_quit import DebuggerQuit, prompts
 from agentd.local.delivery_order import DeliveryOrder
 from agentd.local.local_control import LocalControl
 from agentd.local.local_scheduler import LocalScheduler
 from agentd.local.memory_broker import Queued
 from agentd.local.processor_runner import ProcessorRunner
+from agentd.local.recorded_contexts import RecordedContexts
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.joins import complete
 from agentd.worker.call.routing import CallEnd
@@ -32,7 +35,6 @@ from agentd.worker.intake.batching import OpenBatch, batch_of
 from agentd.worker.intake.cancellations import Cancellations
 from agentd.worker.intake.partition_demand import held_lengths, taken_calls
 from agentd.worker.intake.triage import Key, key_of, local_delivery
-from flowctl.base.clock import SystemClock
 from flowctl.base.text.formatting import plural
 from flowctl.model.addresses import QueueName, is_dead
 from flowctl.model.calls.held_calls import UNTIL_DECIDED, HeldCall
@@ -92,10 +94,11 @@ class LocalQueue:
     def serve(self, runners: Iterable[ProcessorRunner]) -> None:
         """Add processors; the time limit begins."""
         seconds = self._run_request.seconds
-        self._end = SystemClock.monotonic() + seconds if seconds else inf
+        self._end = debugger_clock.monotonic() + seconds if seconds else inf
         self.scheduler.declare_queues()
         for runner in runners:
             runner.end = self._end
+            runner.recorded = RecordedContexts(self._run_request)
             runner.publish = self._publish_committed
             admission = Admission(self, self._clock)
             admission.assign(runner.assignment)
@@ -150,7 +153,7 @@ class LocalQueue:
         """Return the result of the run."""
         self.scheduler.run()
         # The time limit may have interrupted the last call.
-        is_cut = self.next_due < inf or SystemClock.monotonic() >= self._end
+        is_cut = self.next_due < inf or debugger_clock.monotonic() >= self._end
         stopped = self._reached_limit() if is_cut else ""
         dead = self._broker.depth(name for name in self._broker.queues() if is_dead(name))
         return Ending(
@@ -164,7 +167,7 @@ class LocalQueue:
         """Return which limit of the run was reached, or an empty text."""
         if 0 < self._run_request.calls <= self._calls:
             return f"stopped after {plural(self._calls, 'call')}, the limit of a run"
-        if SystemClock.monotonic() >= self._end:
+        if debugger_clock.monotonic() >= self._end:
             return _time_limit_text(self._run_request)
         return ""
 
@@ -333,6 +336,7 @@ class LocalQueue:
             record_tags(self._control, arriving_tags(call, arguments))
         if socket.spec.batch is None:
             self._ended.append(self._commit_of(call, self._run(call)))
+            self._end_after_quit()
             return True
         batch = self._batches.setdefault(socket.queue, OpenBatch(socket.spec.batch))
         batch.add(call)
@@ -349,8 +353,18 @@ class LocalQueue:
         batch = batch_of(members)
         ended, halves = divide(batch, self._run(batch), self._clock)
         self._ended += starmap(self._commit_of, ended)
+        self._end_after_quit()
         for half in halves:
             self._run_batch(half)
+
+    def _end_after_quit(self) -> None:
+        """Start no further call if the user has quit the debugger."""
+        if not prompts.has_quit:
+            return
+
+        if prompts.is_post_mortem:  # the call had failed by itself
+            self._commit(self._ended)
+        raise DebuggerQuit
 
     def _run(self, call: ActiveCall) -> CallEnd:
         if self._run_request.capture:  # the function may end this process

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import sys
 import threading
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, nullcontext
 from math import inf
 
+from agentd.local.debugger_clock import debugger_clock
+from agentd.local.debugger_quit import DebuggerQuit, prompts
 from agentd.local.delivery_order import DrawnOrder
 from agentd.local.local_control import open_local
 from agentd.local.local_queue import LocalQueue
@@ -38,6 +41,7 @@ class SharedFlow:
         local = self._opened.enter_context(open_local(settings, follows_system=follows_system))
         self.control = local.control
         self.clock = local.clock
+        self._follows_system = follows_system
         self._switcher = SharedSwitcher()
         self._runners: list[ProcessorRunner] = []
         self.queue = LocalQueue(local, (), run_request, None if seed is None else DrawnOrder(seed))
@@ -57,7 +61,8 @@ class SharedFlow:
 
     def run(self, until: float = inf) -> None:
         """Run the calls that are due until the clock has skipped so many seconds."""
-        with self._switching():
+        watching = debugger_clock.watching() if self._has_real_limits() else nullcontext()
+        with self._switching(), watching:
             self.queue.run(until)
         for source in (runner.source for runner in self._runners):
             if isinstance(source, SharedPython) and (outcome := source.test_outcome):
@@ -75,10 +80,27 @@ class SharedFlow:
             while self._runners:
                 stack.callback(self._runners.pop().stop)
 
+    def _has_real_limits(self) -> bool:
+        """Return whether real time can end a call; other tests are spared a further thread."""
+        if self._follows_system or "celery" in sys.modules:
+            return True
+
+        return any(
+            part.spec.timeout
+            for assignment in (runner.assignment for runner in self._runners)
+            for part in (assignment.processor, *assignment.sockets)
+        )
+
     @contextmanager
     def _switching(self) -> Iterator[None]:
         with LOCK:
             try:
-                yield
+                with prompts.ending_at_quit():
+                    yield
+            except DebuggerQuit:
+                # With --pdb, pytest would open the debugger again for a KeyboardInterrupt.
+                if pytest_outcomes := sys.modules.get("_pytest.outcomes"):
+                    pytest_outcomes.exit("Quitting debugger")
+                raise
             finally:
                 self._switcher.show(None)

@@ -19,6 +19,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+from agentd.local.debugger_clock import is_at_prompt
 from agentd.local.lasting_loop import LastingLoop
 from agentd.local.module_isolation import ProcessorContext
 from agentd.runtime.commit_hooks import is_after_commit
@@ -34,6 +35,7 @@ log = logging.getLogger("flowctl")
 
 _MAX_WAIT_FOR_CALL = 5.0
 """Seconds after which the running code is assumed to wait for an unknown thread that sends."""
+_PAUSE = 0.05
 _IS_CODE: ContextVar[bool] = ContextVar("flowctl_is_code", default=False)
 _THREADS_OF_CODE: weakref.WeakSet[threading.Thread] = weakref.WeakSet()
 
@@ -112,9 +114,18 @@ class _ByThread:
         self.ended = threading.Event()
 
     def __getattr__(self, name: str) -> Any:
-        if not _is_code() and self.ended.wait(_MAX_WAIT_FOR_CALL):
+        if not _is_code() and self._wait_for_end():
             return getattr(self._of_test, name)
         return getattr(self._of_code, name)
+
+    def _wait_for_end(self) -> bool:
+        """Return whether the code has ended in time; the wait starts again after each prompt."""
+        waited = 0.0
+        while waited < _MAX_WAIT_FOR_CALL:
+            if self.ended.wait(_PAUSE):
+                return True
+            waited = 0.0 if is_at_prompt() else waited + _PAUSE
+        return False
 
 
 def _is_code() -> bool:

@@ -13,6 +13,7 @@ from typing import Any
 import msgspec
 
 from agentd.execution.variables import executor_variables
+from agentd.local.debugger_clock import debugger_clock
 from agentd.local.local_control import LocalControl
 from agentd.local.local_queue import LocalQueue
 from agentd.local.processor_runner import load_apart
@@ -21,7 +22,6 @@ from agentd.worker.call.masking import Mask
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.commit.commits import Commit
 from flowctl.base import decoding
-from flowctl.base.clock import SystemClock
 from flowctl.errors import TooLarge
 from flowctl.model.addresses import SocketName
 from flowctl.model.calls import composition_outlines
@@ -80,14 +80,14 @@ class SingleCalls(LocalQueue):
         """
         self._limit_of_calls = limit
         self._failed = None
-        self._batch_end = SystemClock.monotonic() + _BATCH_LIMITS * limit
+        self._batch_end = debugger_clock.monotonic() + _BATCH_LIMITS * limit
         queue = self.sockets[socket].queue
         self._broker.publish_when_room(Outgoing(queue=queue, message=sent) for sent in messages)
         self.run()
         return [self._outcomes.pop(message.id) for message in messages]
 
     def _run(self, call: ActiveCall) -> CallEnd:
-        now = SystemClock.monotonic()
+        now = debugger_clock.monotonic()
         if self._failed and now > self._batch_end:
             return copy(self._failed)
         self.runner.end = now + self._limit_of_calls

@@ -51,6 +51,8 @@ class Interrupts:
         """Set while an event loop runs the call: see `EventLoop.cancel`."""
         self.awaiting_frames: Callable[[], Iterable[FrameType]] = tuple
         """Returns the frames of the call while it waits in an event loop, outermost first."""
+        self.time_at_prompts: Callable[[], float] = float
+        """Returns the seconds that a debugger has waited for its user; 0 except in local runs."""
 
     def install(self, wire: Wire) -> None:
         """Handle the signals of the worker; call it before the code of the user is loaded."""

@@ -107,13 +107,12 @@ def _serve(control: Control, run_request: LocalRunRequest) -> Ending:
 
     with closing(SharedFlow(control.settings, run_request)) as flow:
         warn_once(flow.load(run_request.network))
-        deadline = control.clock.monotonic() + run_request.seconds
         flow.run()
-        if run_request.seconds and (
-            control.clock.monotonic() >= deadline or flow.queue.ending().is_late
-        ):
+
+        ending = flow.queue.ending()
+        if ending.is_late:
             raise TimedOut(f"the flow did not end within {run_request.seconds:g} s")
-        return flow.queue.ending()
+        return ending
 
 
 def run_local(

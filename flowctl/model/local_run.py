@@ -5,14 +5,37 @@ from __future__ import annotations
 from typing import TypeVar
 
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from flowctl.base import decoding
 from flowctl.model.calls.comparisons import ComparisonRequest
-from flowctl.model.calls.messages import Outgoing, Payload
+from flowctl.model.calls.messages import Message, Outgoing, Payload
 from flowctl.model.summaries import CallRecords
 
 T = TypeVar("T")
+
+
+class RecordedContext(Struct, frozen=True, kw_only=True):
+    """What the function of a recorded call has seen in its `context`."""
+
+    call_id: str
+    run_id: str
+    parent: str
+    attempt: int
+    due: str
+    """As `Message.due`."""
+    tags: dict[str, str]
+    run_input: tuple[str, bool, str] | None = None
+    """As `run_inputs.for_executor` returns it."""
+    no_run_input: str = ""
+    """The reason why `run_input` is None."""
+
+    def applied_to(self, message: Message) -> Message:
+        """Return a first message with this context, except for the IDs; it keeps all retries."""
+        tags = tuple(f"{name}={value}" for name, value in self.tags.items())
+        return structs.replace(
+            message, due=self.due, tags=tags, attempt=self.attempt, polls=self.attempt - 1
+        )
 
 
 class SocketInputs(Struct, frozen=True, kw_only=True):
@@ -20,6 +43,8 @@ class SocketInputs(Struct, frozen=True, kw_only=True):
 
     socket: str
     payloads: tuple[Payload, ...]
+    recorded: RecordedContext | None = None
+    """If the input is that of a recorded call: the context of that call."""
 
 
 class LocalRunRequest(Struct, frozen=True, kw_only=True):
@@ -27,6 +52,8 @@ class LocalRunRequest(Struct, frozen=True, kw_only=True):
 
     network: str
     begin: tuple[Outgoing, ...]
+    recorded: dict[str, RecordedContext] = {}
+    """For the first messages that repeat recorded calls, by their IDs."""
     post_mortem: bool = False
     """Open the debugger if a call fails."""
     capture: bool = False

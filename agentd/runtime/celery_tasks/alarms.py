@@ -8,6 +8,8 @@ from _thread import allocate_lock, start_new_thread  # bound before gevent can r
 from collections.abc import Callable
 from time import monotonic
 
+from ..interrupts import interrupts
+
 
 class Alarms:
     """The thread starts with the first alarm; only one that is earlier than expected wakes it."""
@@ -24,7 +26,7 @@ class Alarms:
         Return a key for `cancel`.
         """
         key = object()
-        due = monotonic() + seconds
+        due = _now() + seconds
         self._set[key] = due, contextvars.copy_context(), function
         if due < self._next:
             if self._start.acquire(blocking=False):
@@ -40,7 +42,7 @@ class Alarms:
         while True:
             self._next = float("inf")
             self._changed.clear()
-            now = monotonic()
+            now = _now()
             later = []
             for key, (due, context, function) in self._set.copy().items():
                 if due > now:
@@ -52,6 +54,10 @@ class Alarms:
 
 
 alarms = Alarms()
+
+
+def _now() -> float:
+    return monotonic() - interrupts.time_at_prompts()
 
 
 def in_real_thread(seconds: float, function: Callable[[], None]) -> Callable[[], None]:

@@ -32,16 +32,14 @@ from agentd.worker.call.tags import sent_tags
 from agentd.worker.commit.recording import record_tags, record_waiting_tags
 from flowctl.base import decoding
 from flowctl.errors import FlowError, Refused, Unavailable
-from flowctl.model.addresses import queue_prefix
 from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.inputs import ARGUMENTS, as_json
 from flowctl.model.calls.messages import Outgoing
-from flowctl.model.calls.values import Value, check_size
+from flowctl.model.calls.values import check_size
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.ids import CallId
 from flowctl.portable.formats.references import ids_in
 from flowctl.portable.tasks.entries import Entry
-from flowctl.services.calls import task_records
+from flowctl.services.calls import run_inputs, task_records
 from flowctl.services.control import Control
 from flowctl.services.records import call_tags
 
@@ -158,28 +156,8 @@ def _run_input(serving: Serving, request: CallRequest) -> tuple[str, bool, str]:
         socket = call.route.socket.name
         given = call.whole_input()
     else:
-        socket, given = _recorded_input(serving.control, call.route.network, run_id)
-    if ids_in(body := as_json(given)):
-        raise Refused("the input of this run has a large value; pass it on as an argument instead")
-    return socket, given.content_type == ARGUMENTS, body.decode()
-
-
-def _recorded_input(control: Control, network: str, run_id: str) -> tuple[str, Value]:
-    calls = control.store.traffic.calls
-    call_id = run_id
-    # A retry may be a new call in the same run, with an edited input.
-    while retries := [call for call in calls.replays([call_id]) if call.run_id == run_id]:
-        call_id = retries[-1].id
-    if (given := calls.input(call_id)) is None:
-        if calls.stand_in(call_id):
-            raise Refused("the input of this run is hidden; pass it on as an argument instead")
-        raise Refused("the first call of this run is not on record; its task needs `track: all`")
-    first = calls.get(call_id)
-    if control.store.renaming.history().present(
-        queue_prefix(first.network), first.received_at
-    ) != queue_prefix(network):
-        raise Refused(f"this run began in {first.network}, not in {network}")
-    return first.socket, given
+        socket, given = run_inputs.recorded(serving.control, call.route.network, run_id)
+    return run_inputs.for_executor(socket, given)
 
 
 def _tags(serving: Serving, request: CallRequest) -> dict[str, str]:

@@ -75,7 +75,7 @@ Recorded = Annotated[
     typer.Option(
         "--from",
         metavar="CALL",
-        help="Use the input of a recorded call of the current cluster (repeatable).",
+        help="Use the input and context of a recorded call of the current cluster (repeatable).",
         autocompletion=complete_call,
     ),
 ]
@@ -108,7 +108,7 @@ def run(
         ),
     ] = False,
     post_mortem: Annotated[
-        bool, typer.Option("--pdb", help="With --local: open the debugger at the first failure.")
+        bool, typer.Option("--pdb", help="With --local: open the debugger where a call fails.")
     ] = False,
     recorded: Recorded = None,
 ) -> None:
@@ -138,10 +138,11 @@ def run(
             ending = None
         _show(session, control, results)
         _report_local_run(session, ending)
+    is_stopped = ending is not None and bool(ending.stopped)
     if results.count.failed and not given and words_for(parsed.spec.processors) == OF_APPS:
         hint = "without --input, every task gets null; to start one task, add --input TASK=JSON"
         print_message(session.flags, hint)
-    if results.count.failed or results.undecided or results.unmatched:
+    if results.count.failed or results.undecided or results.unmatched or is_stopped:
         raise typer.Exit(exit_codes.FAILED)
 
 
@@ -246,6 +247,8 @@ def _show(session: Session, control: Control, results: run_recipe.RunResults) ->
 def _report_local_run(session: Session, ending: Ending | None) -> None:
     if ending is None:
         return
+    if ending.stopped:
+        print_message(session.flags, ending.stopped)
     if ending.dead:
         print_message(session.flags, f"{plural(ending.dead, 'message')} moved to dead letters")
     if ending.waited:

@@ -15,25 +15,32 @@ from threading import Event
 from msgspec import Struct
 from msgspec.structs import replace
 
-from flowctl.errors import StateDenied
+from flowctl.errors import Denied, NotFound, Refused, StateDenied
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.values import HIDDEN, Value
-from flowctl.model.ids import RunId, new_id
-from flowctl.model.local_run import SocketInputs, Trial
+from flowctl.model.ids import CallId, RunId, new_id
+from flowctl.model.local_run import RecordedContext, SocketInputs, Trial
 from flowctl.model.networks.flow import NetworkSpec, Track
 from flowctl.model.networks.snapshots import Blobs
 from flowctl.model.summaries import CallRecords
-from flowctl.services.calls import calls, queued, repeating, reported_failures
+from flowctl.services.calls import (
+    calls,
+    queued,
+    repeating,
+    reported_failures,
+    run_inputs,
+    schedules,
+)
 from flowctl.services.control import Control
 from flowctl.services.local import local, private_instances, started_runs
 from flowctl.services.local.local import Capture
 from flowctl.services.networks.recipe_reading import Recipe
 from flowctl.services.networks.typed_inputs import with_arguments
 from flowctl.services.queues import queues
-from flowctl.services.records import events
+from flowctl.services.records import call_tags, events
 from flowctl.services.values.payloads import self_contained
 
 TIME_LIMIT = 60.0
@@ -122,7 +129,7 @@ def _records(
 
 
 def input_of(control: Control, name: str) -> SocketInputs:
-    """Return the input of a recorded call or a queued message, for the same socket.
+    """Return the input and the context of a recorded or queued call, for the same socket.
 
     Raises:
         NotFound: there is no such call.
@@ -134,8 +141,38 @@ def input_of(control: Control, name: str) -> SocketInputs:
     if given.content_type == HIDDEN:
         raise repeating.hidden_input(located.call)
     return SocketInputs(
-        socket=located.call.socket, payloads=(whole(control, _payload(located.call, given)),)
+        socket=located.call.socket,
+        payloads=(whole(control, _payload(located.call, given)),),
+        recorded=_context_of(control, located.call, given),
     )
+
+
+def known_context(control: Control, known: KnownInput) -> RecordedContext | None:
+    """Return the context of a known input; None if it is of no call, or that is gone."""
+    if known.id:
+        with suppress(NotFound):
+            return _context_of(control, queued.find(control, known.id).call, known.payload)
+    return None
+
+
+def _context_of(control: Control, call: Call, given: Value) -> RecordedContext:
+    context = RecordedContext(
+        call_id=call.id,
+        run_id=call.run_id,
+        parent=call.parent,
+        attempt=call.attempt,
+        due=schedules.due_of(control, call),
+        tags={tag.name: tag.value for tag in call_tags.of_running(control, call)},
+    )
+
+    is_first = call.id == CallId(call.run_id) or (call.replays and not call.parent)
+    try:
+        if is_first:
+            return replace(context, run_input=run_inputs.for_executor(call.socket, given))
+        socket, first_input = run_inputs.recorded(control, call.network, call.run_id)
+        return replace(context, run_input=run_inputs.for_executor(socket, first_input))
+    except (Refused, Denied) as error:  # it matters only if the function reads it
+        return replace(context, no_run_input=str(error))
 
 
 def whole(control: Control, payload: Payload) -> Payload:

@@ -24,7 +24,6 @@ from flowctl.features.graph.views.graph import Graph
 from flowctl.features.graph.views.trial_notes import summary
 from flowctl.features.monitoring.rules.folded_graphs import shown_names
 from flowctl.model.addresses import SocketName, address_of, processor_of, socket_name
-from flowctl.model.calls.messages import Payload
 from flowctl.model.local_run import SocketInputs, Trial
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.output.render.basics.lines import Line, line
@@ -64,7 +63,7 @@ class TrialRunner:
     def __init__(self, screen: PartScreen, network_editor: NetworkEditor) -> None:
         self._screen = screen
         self._network_editor = network_editor
-        self._last: dict[str, Payload] = {}
+        self._last: dict[str, KnownInput] = {}
         """The last input of each socket, by address."""
         self._began: dict[str, str] = {}
         """The socket that the last run began with, by network."""
@@ -104,10 +103,10 @@ class TrialRunner:
         start = Start(spec, self._began.get(spec.name, ""))
         if start.socket not in sockets_of(spec, processor_of(SocketName(start.socket))):
             return []
-        payload = self._last[start.address]
-        text = body_text(payload)
+        last = self._last[start.address]
+        text = body_text(last.payload)
         shown = line((f"run {start.socket} again with ", Tone.NOTE), text)
-        return [(shown, partial(self._run, start, payload))]
+        return [(shown, partial(self._run, start, last))]
 
     def _comparison_options(self, spec: NetworkSpec) -> list[Option]:
         """Return the option that compares a draft with recorded calls.
@@ -130,8 +129,9 @@ class TrialRunner:
             shown = line(("show the calls of the last run", Tone.NOTE))
             options.insert(0, (shown, partial(self._show_calls, trial)))
         if last:
-            same = KnownInput(id="", status="the same input again", payload=last)
-            options.insert(0, self._option(start, same))
+            same = KnownInput(id="", status="the same input again", payload=last.payload)
+            shown, _ = self._option(start, same)
+            options.insert(0, (shown, partial(self._run, start, last)))
         if self._began.get(start.spec.name) != start.socket:
             # Insert it at the top, but below the socket's own last input.
             options[bool(last) : bool(last)] = self._repeat_options(start.spec)
@@ -167,13 +167,12 @@ class TrialRunner:
 
     def _option(self, start: Start, known: KnownInput) -> Option:
         """Return the line of an input, which runs the socket with it."""
-        payload = known.payload
         shown = line(
-            f"{body_text(payload)}  ",
+            f"{body_text(known.payload)}  ",
             (known.status, tone_of("status", known.status) if known.id else Tone.DIM),
             (f"  {known.id[:12]}", Tone.DIM),
         )
-        return shown, partial(self._run, start, payload)
+        return shown, partial(self._run, start, known)
 
     def _read(self, start: Start, text: str) -> None:
         """Run with a typed input; an invalid one can be corrected."""
@@ -183,19 +182,21 @@ class TrialRunner:
             self._screen.show_message(error.message, Tone.WARN)
             self._prompt_input(start, text)
         else:
-            self._run(start, payload)
+            self._run(start, KnownInput(id="", status="", payload=payload))
 
-    def _run(self, start: Start, payload: Payload) -> None:
+    def _run(self, start: Start, known: KnownInput) -> None:
         self.cancel()  # one of a draft that was edited in the meantime
         screen = self._screen
         cancelled = Event()
-        self._last[start.address] = payload
+        self._last[start.address] = known
         self._cancelled = cancelled
         self._began[start.spec.name] = start.socket
         environ = screen.cockpit.environ
 
         def run(control: Control) -> None:
-            given = [SocketInputs(socket=start.socket, payloads=(trials.whole(control, payload),))]
+            payloads = (trials.whole(control, known.payload),)
+            context = trials.known_context(control, known)
+            given = [SocketInputs(socket=start.socket, payloads=payloads, recorded=context)]
             recipe, feeds = embedded_recipes.whole(
                 Recipe(spec=start.spec, source=""), given, lambda: nullcontext(control)
             )

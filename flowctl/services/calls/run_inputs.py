@@ -1,0 +1,44 @@
+"""Reads the input with which a run began, for `context.run_input`."""
+
+from __future__ import annotations
+
+from flowctl.errors import Refused
+from flowctl.model.addresses import queue_prefix
+from flowctl.model.calls.inputs import ARGUMENTS, as_json
+from flowctl.model.calls.values import Value
+from flowctl.portable.formats.references import ids_in
+from flowctl.services.control import Control
+
+
+def for_executor(socket: str, given: Value) -> tuple[str, bool, str]:
+    """Return the socket of a run's first call, whether its input is named, and that as JSON.
+
+    Raises:
+        Refused: the input has a large value.
+    """
+    if ids_in(body := as_json(given)):
+        raise Refused("the input of this run has a large value; pass it on as an argument instead")
+    return socket, given.content_type == ARGUMENTS, body.decode()
+
+
+def recorded(control: Control, network: str, run_id: str) -> tuple[str, Value]:
+    """Return the socket and the input of a run's first call.
+
+    Raises:
+        Refused: the input is not on record, or the run began in another network.
+    """
+    calls = control.store.traffic.calls
+    call_id = run_id
+    # A retry may be a new call in the same run, with an edited input.
+    while retries := [call for call in calls.replays([call_id]) if call.run_id == run_id]:
+        call_id = retries[-1].id
+    if (given := calls.input(call_id)) is None:
+        if calls.stand_in(call_id):
+            raise Refused("the input of this run is hidden; pass it on as an argument instead")
+        raise Refused("the first call of this run is not on record; its task needs `track: all`")
+    first = calls.get(call_id)
+    if control.store.renaming.history().present(
+        queue_prefix(first.network), first.received_at
+    ) != queue_prefix(network):
+        raise Refused(f"this run began in {first.network}, not in {network}")
+    return first.socket, given
