@@ -113,7 +113,7 @@ test-newest: programs $(VENV)/.installed-dev  ## Test with the newest Python, Ra
 	exit $$status
 
 test-wine: $(VENV)/.installed-dev servers  ## Run tests/laptops with Python for Windows; needs Wine and micromamba
-	@bash .ci/wine $(VENV) $(VENV)-wine $(PY) -m pytest -v -m "" tests/laptops
+	@bash .ci/wine $(VENV) $(VENV)-wine $(PY) -m pytest -v -m "" tests/laptops -k "not test_git_"
 
 bench: $(VENV)/.installed-dev  ## Measure flowctl and other systems (BENCH=race ROUNDS=3 JSON=FILE)
 	@sh .ci/servers bench

@@ -135,12 +135,7 @@ def test_tests_with_a_local_flow_pass(project: Laptop) -> None:
 
 def test_local_runs_return_results_and_output(project: Laptop) -> None:
     assert project.flowctl("run", "shop.tasks:app", "--local", "-i", 'total="茶"') == "4\n"
-    assert (
-        "pricing 茶"
-        in project.flowctl("try", "shop.tasks:app", "-i", 'total="茶"', "-o", "json")
-        .encode()
-        .decode()
-    )
+    assert "pricing 茶" in project.flowctl("try", "shop.tasks:app", "-i", 'total="茶"')
 
 
 def test_a_project_is_applied_to_a_cluster_and_called(project: Laptop, cluster: Cluster) -> None:
@@ -170,7 +165,16 @@ def test_a_lock_excludes_other_holders_of_its_file_but_no_readers(laptop: Laptop
     assert laptop.python("-c", LOCK).splitlines() == ["False True text", "True 4"]
 
 
-def test_an_upload_is_that_of_linux(laptop: Laptop, tmp_path: Path) -> None:
+def test_an_upload_has_the_paths_of_linux(laptop: Laptop) -> None:
+    names = ("shop/a/tasks.py", "shop/private/key", "docs/index.md", "docs/kept.txt", "run.bat")
+    write(laptop.folder, {".gitignore": "shop/private/\n"} | dict.fromkeys(names, "text\n"))
+
+    snapshot, _ = json.loads(laptop.python("-c", UPLOAD))
+
+    assert snapshot == read_project(str(laptop.folder), ["docs/*.md"]).snapshot
+
+
+def test_git_restores_modes_links_and_line_ends(laptop: Laptop, tmp_path: Path) -> None:
     linux = tmp_path / "linux"
     files = {
         ".gitignore": "shop/private/\n",
@@ -200,7 +204,7 @@ def test_an_upload_is_that_of_linux(laptop: Laptop, tmp_path: Path) -> None:
     assert (snapshot, warnings) == (read_project(str(linux), ["docs/*.md"]).snapshot, [])
 
 
-def test_an_upload_warns_of_what_the_system_loses(laptop: Laptop) -> None:
+def test_git_shows_what_an_upload_has_lost(laptop: Laptop) -> None:
     write(laptop.folder, {"Util.py": "", "other.py": "", "new.sh": "#!/bin/sh\n"})
     git("init", folder=laptop.folder)
     git("add", "Util.py", "other.py", folder=laptop.folder)
