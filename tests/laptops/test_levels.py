@@ -84,6 +84,7 @@ with open("lock", "w+") as first, open("lock") as second, open("other", "w") as 
     print(file_locks.try_lock(second.fileno()), file_locks.try_lock(other.fileno()), second.read())
 
     file_locks.unlock(first.fileno())
+    file_locks.unlock(first.fileno())
     print(file_locks.try_lock(second.fileno()), first.tell())
 """
 UPLOAD = """

@@ -12,6 +12,7 @@ import sys
 from pathlib import Path
 
 if sys.platform == "win32":
+    import errno
     import msvcrt
 
     from flowctl.base.system.backoff import Backoff
@@ -21,11 +22,7 @@ if sys.platform == "win32":
 
     def try_lock(descriptor: int, *, is_shared: bool = False) -> bool:
         """Lock a file; return False if another holder prevents it."""
-        try:
-            _change(descriptor, msvcrt.LK_NBLCK)
-        except PermissionError:
-            return False
-        return True
+        return _change(descriptor, msvcrt.LK_NBLCK)
 
     def lock(descriptor: int, *, is_shared: bool = False) -> None:
         """Lock a file, as soon as no other holder prevents it."""
@@ -35,16 +32,22 @@ if sys.platform == "win32":
                 return
 
     def unlock(descriptor: int) -> None:
-        """Release the lock of a file."""
+        """Release the lock of a file, if this descriptor has it."""
         _change(descriptor, msvcrt.LK_UNLCK)
 
-    def _change(descriptor: int, mode: int) -> None:
+    def _change(descriptor: int, mode: int) -> bool:
+        """Lock or unlock; return False if another holder has the lock, or this one lacks it."""
         position = os.lseek(descriptor, 0, os.SEEK_CUR)
         os.lseek(descriptor, _LOCKED_BYTE, os.SEEK_SET)
         try:
             msvcrt.locking(descriptor, mode, 1)
+        except OSError as error:
+            if error.errno not in (errno.EACCES, 0):  # Wine sets no number
+                raise
+            return False
         finally:
             os.lseek(descriptor, position, os.SEEK_SET)
+        return True
 
 else:
     import fcntl
@@ -62,7 +65,7 @@ else:
         fcntl.flock(descriptor, fcntl.LOCK_SH if is_shared else fcntl.LOCK_EX)
 
     def unlock(descriptor: int) -> None:
-        """Release the lock of a file."""
+        """Release the lock of a file, if this descriptor has it."""
         fcntl.flock(descriptor, fcntl.LOCK_UN)
 
 
