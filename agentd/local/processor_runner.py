@@ -25,8 +25,12 @@ from agentd.execution.frames import Frame, Kind
 from agentd.execution.identity import Identity
 from agentd.execution.variables import executor_variables
 from agentd.host import lasting_folders
+from agentd.local import original_files
 from agentd.local.contained import ContainedCode
+from agentd.local.debugger_clock import CallAlarm, debugger_clock
+from agentd.local.debugger_quit import prompts
 from agentd.local.module_isolation import ModuleSwitcher, ProcessorContext, packages_of
+from agentd.local.recorded_contexts import RecordedContexts
 from agentd.local.shared_process import SharedPython, SharedSwitcher, installed_for_code
 from agentd.machine.inputs import BuiltEnvironment
 from agentd.provisioning.interpreters import own_interpreter
@@ -47,7 +51,6 @@ from agentd.worker.executors.interruption import Interruption
 from agentd.worker.executors.outcomes import from_timeout, handle_frame, take_output
 from agentd.worker.executors.value_folder import ValueFolder
 from agentd.worker.intake.triage import Triage
-from flowctl.base.clock import SystemClock
 from flowctl.base.system import platforms
 from flowctl.base.system.files import read_at
 from flowctl.base.system.programs import base_python
@@ -144,9 +147,10 @@ class ProcessorRunner:
     post_mortem: bool = False
     screen: PassthroughConsole = field(default_factory=PassthroughConsole)
     end: float = inf
-    """When the run must end, in monotonic seconds of the system."""
+    """When the run must end, in the seconds of `debugger_clock`."""
     collects_all: bool = False
     """Whether also the sends of `on_commit` wait for the outcome, where a comparison reads them."""
+    recorded: RecordedContexts = field(default_factory=RecordedContexts)
     publish: Callable[[list[Outgoing]], None] = field(init=False)
     """Queues what a running call has sent."""
 
@@ -169,6 +173,8 @@ class ProcessorRunner:
         if self.collects_all and request.kind == AT_ONCE:
             request.answer({"error": "a comparison sends nothing"})
             return
+        if self.recorded.answer(request):
+            return
         self.values.store(request.value_ids())
         serve(Serving(self.control, self.publish, self.assignment), [request])
 
@@ -181,9 +187,10 @@ class ProcessorRunner:
         source: Any = self.source
         if self.post_mortem:
             source = DebuggedSource(source)
+        head = self.recorded.in_head(call_head(call))
         interrupts.error = None
         with _installed(sends, self.switcher), _interrupt_after(limit, wire):
-            main.answer(wire, self.screen, source, call_head(call), call.input.body)
+            main.answer(wire, self.screen, source, head, call.input.body)
         if isinstance(interrupts.error, CallCancelled):
             raise KeyboardInterrupt
         if self.screen.text:
@@ -211,7 +218,7 @@ class ProcessorRunner:
         """Return how many seconds a call may take; 0 for any."""
         limit = call.time_limit(self.assignment.processor.spec.timeout) or inf
         if self.end < inf:  # rounded up, so that the run has reached its limit, too
-            left = ceil(10 * (self.end - SystemClock.monotonic())) / 10
+            left = ceil(10 * (self.end - debugger_clock.monotonic())) / 10
             limit = min(limit, max(0.1, left))
         return 0.0 if limit == inf else limit
 
@@ -244,6 +251,8 @@ class DebuggedSource:
         try:
             return self._source.run(wire, call, body)
         except Exception as error:
+            if prompts.has_quit:  # at a breakpoint, which has raised this
+                raise
             sys.stderr.write(f"{call['task']}: {failures.explain(error)}\n")
             pdb.post_mortem(ungrouped(error)[0].__traceback__ or error.__traceback__)
             raise
@@ -359,6 +368,9 @@ def _runner(
         switcher.show(None)
         private = (*context.sources, str(scratch_of(identity)))
         context.sources = () if is_imported(spec.source) else private
+    # Without a debugger, a trial stays exact: python-dotenv finds files by the same names.
+    if context and identity.paths and (not run_request.capture or "pydevd" in sys.modules):
+        original_files.follow(spec.source, identity.paths[0])
     switcher.show(context)
     python = partial(SharedPython, context=context) if is_shared else Python
     with _installed(sending.Refusing(), switcher):
@@ -466,11 +478,11 @@ def _load(
     return source, tasks_of({"tasks": described}, assignment)
 
 
-def _interrupt(wire: Wire, number: int, frame: types.FrameType | None) -> None:
-    """Handle SIGTERM, and the alarm of a timeout unless a debugger is open."""
+def _interrupt(wire: Wire, alarm: CallAlarm, number: int, frame: types.FrameType | None) -> None:
+    """Handle SIGTERM, and the alarm of a timeout for which time in a debugger does not count."""
     if number == signal.SIGTERM:
         interrupts.interrupt(CallCancelled(), frame, wire)
-    elif sys.gettrace() is not None and "coverage" not in repr(sys.gettrace()):
+    elif not alarm.is_due():
         return
     elif interrupts.error is None:
         interrupts.interrupt(timeout_error(), frame, wire)
@@ -488,7 +500,7 @@ def _interrupt_after(seconds: float, wire: Wire) -> Iterator[None]:
         yield
         return
 
-    handler = partial(_interrupt, wire)
+    handler = partial(_interrupt, wire, CallAlarm(seconds))
     before = signal.signal(signal.SIGTERM, handler)
     try:
         with system.alarm(seconds, GRACE, handler) if seconds else nullcontext():

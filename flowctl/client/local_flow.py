@@ -20,7 +20,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from contextlib import ExitStack, contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from datetime import datetime
 from math import inf
 from typing import Any, Self, TypeVar
@@ -48,7 +48,7 @@ from flowctl.client.values import (
     timeout_seconds,
     value_of,
 )
-from flowctl.errors import CallFailed, InvalidInput, Refused, TimedOut
+from flowctl.errors import CallFailed, InvalidInput, NotFound, Refused, TimedOut
 from flowctl.model.addresses import address_of, split_name
 from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.call_queries import CallFilter
@@ -343,9 +343,7 @@ class LocalFlow:
         for call in self.failures():
             if call.run_id in known_runs or self._is_handled(call):
                 continue
-            # A composition passes on the exception of a caught step.
-            origin = call.failure.call_id if call.failure else ""
-            if error := self._flow.error(origin or call.id):
+            if error := self._exception_of(call):
                 error.add_note(f"in a call of {call.socket}; if expected, read failures()")
                 raise error
             with self._with_cause():
@@ -487,7 +485,19 @@ class LocalFlow:
             yield
         except CallFailed as error:
             error.remedy = ""  # commands cannot show the record
-            raise error from self._flow.error(error.call_id)
+            cause = self._flow.error(error.call_id)
+            if cause is None:
+                with suppress(NotFound):  # the test may have deleted the record
+                    cause = self._exception_of(self._control.store.traffic.calls.get(error.call_id))
+            raise error from cause
+
+    def _exception_of(self, call: Call) -> BaseException | None:
+        """Return what the function of a failed call has raised, or the step that it failed with."""
+        # A composition passes on the exception of a caught step.
+        origin = call.failure.call_id if call.failure else ""
+        if error := self._flow.error(origin or call.id):
+            return error
+        return self._flow.error(call.failed_step)
 
 
 class _LocalHandle(Handle[Any]):

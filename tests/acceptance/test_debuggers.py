@@ -171,7 +171,12 @@ def test_after_a_failure_continue_retries_and_quit_ends_the_run(shop: Path) -> N
 
 def test_the_limits_and_retries_of_celery_respect_a_prompt(shop: Path) -> None:
     shop.with_name("slow.py").write_text(CELERY)
-    recipe = {"network": "slow", "processors": {"tasks": {"source": {"project": ".", "celery": "slow"}, "sockets": {"report": "report"}}}}
+    recipe = {
+        "network": "slow",
+        "processors": {
+            "tasks": {"source": {"project": ".", "celery": "slow"}, "sockets": {"report": "report"}}
+        },
+    }
     shop.with_name("slow.yaml").write_text(json.dumps(recipe))
     command = "flowctl run slow.yaml --local -i report=1 -i report=2 -i report=3"
 

@@ -32,20 +32,28 @@ from flowctl.model.addresses import address_of, socket_name
 from flowctl.model.calls.messages import Message, Outgoing, Payload, SendOptions
 from flowctl.model.calls.tickets import issue
 from flowctl.model.ids import CallId, RunId, new_id
-from flowctl.model.local_run import Ending, LocalRunRequest, SocketInputs, read, write
+from flowctl.model.local_run import (
+    Ending,
+    LocalRunRequest,
+    RecordedContext,
+    SocketInputs,
+    read,
+    write,
+)
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.planning.schedule import due_text
 from flowctl.services.calls import repeating
 from flowctl.services.calls.calls import sendable
 from flowctl.services.control import Control
 from flowctl.services.local import run_recipe
+from flowctl.services.local.prompt_marker import RunningTime
 from flowctl.services.local.run_recipe import RunResults
 from flowctl.services.networks import recipe_reading, sockets
 from flowctl.services.queues import backlog
 
 _STDERR = 2
 _POLL = 0.1
-"""Seconds between two looks at a captured run."""
+"""Seconds between two looks at a run that is captured or has a time limit."""
 _GRACE = 5.0
 """Seconds after the time limit of a captured run until its process is killed."""
 _MOST_PRINTED = 64 << 20
@@ -89,8 +97,10 @@ def execute(
     began = control.clock.monotonic()
     run_recipe.apply(control, recipe)
     run_id = capture.run_id if capture else RunId(new_id())
-    begin = _begin(control, recipe.spec, given, run_id, is_trial=capture is not None)
-    run_request = LocalRunRequest(network=recipe.spec.name, begin=begin, post_mortem=post_mortem)
+    begin, recorded = _begin(control, recipe.spec, given, run_id, is_trial=capture is not None)
+    run_request = LocalRunRequest(
+        network=recipe.spec.name, begin=begin, recorded=recorded, post_mortem=post_mortem
+    )
     if capture:
         run_request = replace(run_request, capture=True, seconds=timeout, calls=capture.calls)
     if serve:
@@ -110,14 +120,15 @@ def _begin(
     run_id: RunId,
     *,
     is_trial: bool,
-) -> tuple[Outgoing, ...]:
-    """Return the first messages.
+) -> tuple[tuple[Outgoing, ...], dict[str, RecordedContext]]:
+    """Return the first messages, and by their IDs the contexts of those that are recorded calls.
 
     A trial may start between a generator and its gather. Its message then gets a ticket as the only
     value of that generator, so that the gather runs.
     """
     feeds = run_recipe.feeds(spec, given) or _fires(spec)
     outgoing = []
+    recorded: dict[str, RecordedContext] = {}
     for feed in feeds:
         socket = sockets.find(control, address_of(spec.name, feed.socket))
         around = repeating.collectors_around(control, socket) if is_trial else []
@@ -136,8 +147,11 @@ def _begin(
                 issue(collector, message.id) for collector in around if collector.generator
             )
             message = replace(message, gathers=tickets)
+            if feed.recorded:
+                message = feed.recorded.applied_to(message)
+                recorded[message.id] = feed.recorded
             outgoing.append(Outgoing(queue=socket.queue, message=message))
-    return tuple(outgoing)
+    return tuple(outgoing), recorded
 
 
 def _fires(spec: NetworkSpec) -> list[SocketInputs]:
@@ -236,14 +250,15 @@ def _watch(
 
     It empties its file when the code is loaded: packages may have to be installed before.
     """
+    running = RunningTime(control.clock, file)
     deadline = inf
     for _ in poll(_POLL, stop=capture.cancelled):
         if process.poll() is not None:
             return ""
         if timeout and deadline == inf and not file.stat().st_size:
-            deadline = control.clock.monotonic() + timeout + _GRACE
+            deadline = running.seconds() + timeout + _GRACE
         capture.follow()
-        if control.clock.monotonic() > deadline:
+        if running.seconds() > deadline:
             return _late(timeout)
         if os.fstat(printed.fileno()).st_size > _MOST_PRINTED:
             return f"stopped because its functions printed more than {_MOST_PRINTED >> 20} MiB"
@@ -268,11 +283,13 @@ def _wait(control: Control, file: Path, timeout: float) -> int:
         env={**os.environ, **control.settings.environment()},
         stdout=shown,
     )
+    running = RunningTime(control.clock, file)
     try:
         with _without_interrupts():
-            return process.wait(timeout or None)
-    except subprocess.TimeoutExpired:
-        raise TimedOut(f"the flow did not end within {timeout:g} s") from None
+            while not timeout or running.seconds() < timeout:
+                with suppress(subprocess.TimeoutExpired):
+                    return process.wait(_POLL if timeout else None)
+        raise TimedOut(f"the flow did not end within {timeout:g} s")
     finally:
         _interrupt(process)
         process.kill()

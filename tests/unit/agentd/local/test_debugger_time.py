@@ -112,5 +112,3 @@ def test_neither_a_run_nor_a_queued_call_expires_at_a_prompt() -> None:
     run = Flow.run_local(app, {"tasks.send_and_think": [{}]}, timeout=LIMIT)
 
     assert run.check().results["tasks.perishable"] == ["fresh"]
-
-
