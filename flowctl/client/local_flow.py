@@ -495,9 +495,7 @@ class LocalFlow:
         """Return what the function of a failed call has raised, or the step that it failed with."""
         # A composition passes on the exception of a caught step.
         origin = call.failure.call_id if call.failure else ""
-        if error := self._flow.error(origin or call.id):
-            return error
-        return self._flow.error(call.failed_step)
+        return self._flow.error(origin or call.id)
 
 
 class _LocalHandle(Handle[Any]):

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.slow
 
 SHOP = """\
 import asyncio, contextlib, time
-from flowctl import App
+from flowctl import App, Composition
 
 app = App("shop")
 
@@ -53,8 +53,8 @@ async def stock(count: int) -> int:
     return {}[count]
 
 @app.task
-def order(count: int) -> int:
-    return stock.step(count)
+def order(count: int) -> Composition[int]:
+    return stock.s(count)
 """
 TESTS = """\
 from shop import *
@@ -65,16 +65,11 @@ def test_price(local_flow):
 def test_charge(local_flow):
     charge.call(1)
 
-def test_later():
-    print("LATER")
-
 def test_stock(local_flow):
-    in_test = 4711
     stock.call(3)
 
 def test_order(local_flow):
-    in_test = 4711
-    order.call(3)
+    order.call(4)
 """
 
 
@@ -147,7 +142,7 @@ def test_try_says_that_it_skips_a_breakpoint(shop: Path) -> None:
     ("command", "code"),
     [
         ("flowctl run shop:app --local --pdb -i charge=1", 130),
-        ("pytest -s --pdb -k charge", pytest.ExitCode.INTERRUPTED),
+        ("pytest -s --pdb --deselect test_shop.py::test_price", pytest.ExitCode.INTERRUPTED),
     ],
 )
 def test_quitting_ends_the_run_although_the_task_catches_exceptions(
@@ -190,12 +185,12 @@ def test_the_limits_and_retries_of_celery_respect_a_prompt(shop: Path) -> None:
 def test_pdb_of_pytest_opens_in_the_task_or_step_below_the_test(shop: Path) -> None:
     typed = ["p cents + 1", "where", "c"]
 
-    ended = debug(shop, "pytest --pdb --tb=no -k test_stock", *typed)
-    of_step = debug(shop, "pytest --pdb --tb=no -k test_order", *typed)
+    tests = "test_shop.py::test_stock test_shop.py::test_order"
+    ended = debug(shop, f"pytest --pdb --tb=no {tests}", *typed, *typed)
 
     assert "(Pdb) 3334" in ended.stdout
     assert ")test_stock()" in ended.stdout
-    assert "(Pdb) 3334" in of_step.stdout
+    assert "(Pdb) 4445" in ended.stdout
 
 
 @pytest.mark.parametrize(

@@ -42,16 +42,17 @@ def archive(context: Context) -> None:
 
 
 def test_the_call_and_what_it_sends_see_the_recorded_context(
-    request: pytest.FixtureRequest, tmp_path: Path
+    request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     notes = tmp_path / "notes"
     file = tmp_path / "shop" / "shop.py"
     file.parent.mkdir()
     file.write_text(f"NOTES = {str(notes)!r}\n{SHOP}")
+    monkeypatch.chdir(file.parent)
 
     cluster = start_cluster(request, home=tmp_path / "cluster")
-    cluster.flowctl("apply", f"{file}:app", "--wait", "-y")
-    cluster.flowctl("schedule", "backfill", "begin", "--from", "2025-01-01", "--to", "2025-01-02")
+    cluster.flowctl("apply", "shop:app", "--wait", "-y")
+    cluster.flowctl("schedule", "backfill", "begin", "--from", "2025-01-01", "--to", "2025-01-01T12:00")
     with cluster.control() as control:
         only_failed = CallFilter(status=(CallStatus.FAILED,))
         until(lambda: control.store.traffic.calls.page(only_failed)[0], "the report fails")
@@ -64,7 +65,7 @@ def test_the_call_and_what_it_sends_see_the_recorded_context(
 
     for command in (["try"], ["run", "--local"]):
         notes.unlink()
-        cluster.flowctl(*command, f"{file}:app", "--from", recorded["call_id"])
+        cluster.flowctl(*command, "shop:app", "--from", recorded["call_id"])
 
         again, sent = map(json.loads, notes.read_text().splitlines())
         assert again == recorded
