@@ -22,11 +22,15 @@ _TOP = _HERE if (_HERE / "PKG-INFO").exists() else _HERE.parents[1]
 
 
 @contextmanager
-def _in_copy() -> Iterator[None]:
+def _in_copy(*, has_code: bool = True) -> Iterator[None]:
     with TemporaryDirectory() as folder:
-        for package in ("flowctl", "agentd", "schedulerd"):
-            ignored = shutil.ignore_patterns("__pycache__")
-            shutil.copytree(_TOP / package, Path(folder, package), ignore=ignored)
+        if has_code:
+            for package in ("flowctl", "agentd", "schedulerd"):
+                ignored = shutil.ignore_patterns("__pycache__")
+                shutil.copytree(_TOP / package, Path(folder, package), ignore=ignored)
+        else:
+            Path(folder, "flowctl").mkdir()
+            shutil.copy(_TOP / "flowctl/__init__.py", Path(folder, "flowctl"))  # for the version
 
         for file in (_TOP / "LICENSE", _HERE / "pyproject.toml", _HERE / "backend.py"):
             shutil.copy(file, folder)
@@ -56,7 +60,10 @@ def build_editable(
     wheel_directory: str, config_settings: Any = None, metadata_directory: str | None = None
 ) -> str:
     """Write a wheel that has the path of the checkout instead of the packages."""
-    wheel = Path(wheel_directory, build_wheel(wheel_directory, config_settings, metadata_directory))
+    target = Path(wheel_directory).resolve()
+    with _in_copy(has_code=False):
+        wheel = target / build_meta.build_wheel(str(target), config_settings, metadata_directory)
+
     with zipfile.ZipFile(wheel) as archive:
         files = {name: archive.read(name) for name in archive.namelist() if ".dist-info/" in name}
 

@@ -12,6 +12,17 @@ processors:
 """
 
 
+def test_import_selects_a_context_only_with_use(fresh: Command, tmp_path: Path) -> None:
+    one, two = (f'[contexts.{name}]\nhome = "{tmp_path}/{name}"\n' for name in ("one", "two"))
+
+    refused = fresh("context", "import", "--use", stdin=one + two)
+    assert (refused.code, "--use needs a single context" in refused.err) == (2, True)
+
+    fresh.ok("context", "import", "--use", stdin=one)
+    fresh.ok("context", "import", stdin=two)
+    assert fresh.ok("context", "show", "-o", "json").json["name"] == "one"
+
+
 def test_contexts_can_be_added_selected_and_removed(fresh: Command, tmp_path: Path) -> None:
     config = fresh.home / "config.toml"
     fresh.home.mkdir()

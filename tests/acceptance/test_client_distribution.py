@@ -226,6 +226,7 @@ def test_a_missing_part_names_the_extra_that_has_it(wheel: Path, tmp_path: Path)
 def test_a_project_of_uv_needs_only_the_client(repository: Repository, tmp_path: Path) -> None:
     checkout = shutil.copytree(repository.folder, tmp_path / "flowctl")
     (settings,) = (text for kind, text in FENCE.findall(GUIDE.read_text()) if "[project]" in text)
+    settings += f"[tool.uv]\nconstraint-dependencies = {VERSIONS[1].read_text().split()}"
     project = write(tmp_path / "shop", {"pyproject.toml": settings})
     python = project / ".venv/bin/python"
     variables = os.environ | {"FLOWCTL_HOME": str(tmp_path / "home"), "UV_PYTHON": sys.executable}
@@ -289,7 +290,7 @@ def test_both_distributions_share_their_files_and_can_be_repaired(
         assert run(both.python, "-c", "from flowctl import App").returncode == 1
         both.uv("install", "--force-reinstall", "--no-deps", kept)
         succeed(both.python, "-c", "from flowctl import App")
-        assert run(both.flowctl, "--version").returncode == (0 if kept is whole else 2)
+        succeed(both.flowctl, "--version")  # the packages of the extra are still there
 
 
 def code_in(wheel: Path) -> dict[str, int]:
