@@ -20,6 +20,7 @@ from pathlib import Path
 from agentd.provisioning.builds import build_once
 from flowctl.base.clock import Clock
 from flowctl.base.config.paths import Paths
+from flowctl.base.system.files import read_pointer, write_pointer
 
 _FOLDER = "checkout-owners"
 _SHARED = "shared"
@@ -49,8 +50,8 @@ def checkout_of(
     link.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     was_shared = first.exists() and not paths.private_mark.exists()
     with suppress(FileExistsError):
-        link.symlink_to(Path(_SHARED, network_id) if was_shared else network_id)
-    owner = link.readlink()
+        write_pointer(link, Path(_SHARED if was_shared else "", network_id))
+    owner = read_pointer(link)
     if owner.name == network_id:
         return first
     may_have_files = owner.parent.name == _SHARED and first.exists()

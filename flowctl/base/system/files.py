@@ -99,6 +99,24 @@ def link_if_allowed(link: Path, target: Path) -> None:
             raise
 
 
+def write_pointer(file: Path, target: Path) -> None:
+    """Record a path in a new link; on Windows, where links need a privilege, in a new file.
+
+    Raises:
+        FileExistsError: it is recorded already.
+    """
+    if sys.platform == "win32":
+        with file.open("xb") as stream:
+            stream.write(os.fsencode(target))
+    else:
+        file.symlink_to(target)
+
+
+def read_pointer(file: Path) -> Path:
+    """Return the path that `write_pointer` has recorded."""
+    return Path(os.fsdecode(file.read_bytes())) if sys.platform == "win32" else file.readlink()
+
+
 def path_in_url(text: str) -> Path:
     """Return the absolute path in a URL, after its scheme and any number of slashes."""
     path = Path(text.lstrip("/"))
