@@ -4,10 +4,19 @@ from __future__ import annotations
 
 import os
 import sys
+from contextlib import suppress
+from typing import BinaryIO
 
 if sys.platform == "win32":
+    import stat
     import threading
     from queue import Empty, SimpleQueue
+
+    def is_seekable(stream: BinaryIO) -> bool:
+        """Return whether a stream can be read again; `seekable` is true for pipes here."""
+        with suppress(OSError):  # it has no descriptor
+            return stat.S_ISREG(os.fstat(stream.fileno()).st_mode)
+        return stream.seekable()
 
     class PipeReader:
         """Reads in a thread, because `select` takes only sockets."""
@@ -44,6 +53,10 @@ if sys.platform == "win32":
 
 else:
     import select
+
+    def is_seekable(stream: BinaryIO) -> bool:
+        """Return whether a stream can be read again."""
+        return stream.seekable()
 
     class PipeReader:
         """Reads a descriptor when it is readable."""

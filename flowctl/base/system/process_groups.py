@@ -13,9 +13,9 @@ if sys.platform == "win32":
     from flowctl.base.system.processes import kill_tree
 
     SEPARATE: dict[str, Any] = {"creationflags": subprocess.CREATE_NEW_PROCESS_GROUP}
-    # The numbers on Linux, where the processes that get these signals run.
+    # Only for imports: the processes that get these signals run on Linux.
     KILL_SIGNAL = 9
-    USER_SIGNAL = 10
+    USER_SIGNAL = signal.SIGTERM
 
     def kill(process: subprocess.Popen[Any]) -> None:
         """Kill a process and its descendants; these cannot be found after it has ended."""
@@ -30,7 +30,7 @@ else:
     SEPARATE: dict[str, Any] = {"start_new_session": True}
     """Options of `Popen` for a group that Ctrl-C does not reach."""
     KILL_SIGNAL = int(signal.SIGKILL)
-    USER_SIGNAL = int(signal.SIGUSR1)
+    USER_SIGNAL = signal.SIGUSR1
 
     def kill(process: subprocess.Popen[Any]) -> None:
         """Kill the group of a process that was started as `SEPARATE`."""

@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING, BinaryIO
 
-from flowctl.base.system.pipe_reader import PipeReader
+from flowctl.base.system.pipe_reader import PipeReader, is_seekable
 from flowctl.errors import InvalidInput
 
 if TYPE_CHECKING:
@@ -54,6 +54,8 @@ def open_input(data: str | None, on_idle: OnIdle | None = None) -> BinaryIO:
         return io.BytesIO(os.fsencode(data))
     if sys.stdin.isatty():
         raise InvalidInput("nothing was piped in", remedy="pipe lines, or give them as an argument")
-    if on_idle is None or sys.stdin.buffer.seekable():
-        return sys.stdin.buffer
-    return io.BufferedReader(_Pipe(sys.stdin.fileno(), on_idle))
+
+    stream = sys.stdin.buffer
+    if is_seekable(stream) or not (on_idle or stream.seekable()):
+        return stream
+    return io.BufferedReader(_Pipe(stream.fileno(), on_idle or (lambda: None)))
