@@ -114,9 +114,11 @@ def _prepare_directory(control: Control, name: str) -> str:
 def _test_store(control: Control, url: str, store: stores.ValueStore) -> None:
     """Write, read and delete a value."""
     value = StoredValue(id=new_value_id(), store=url, size=0)
-    with stores.store_errors(control, url), tempfile.NamedTemporaryFile(buffering=0) as file:
-        file.write(value.id.encode())
-        store.put(value.id, Path(file.name), may_link=False)
+    with stores.store_errors(control, url), tempfile.TemporaryDirectory() as folder:
+        file = Path(folder, value.id)
+        file.write_bytes(value.id.encode())
+
+        store.put(value.id, file, may_link=False)
         read = b"".join(store.chunks(value.id))
         store.delete(value)
     if read != value.id.encode():
