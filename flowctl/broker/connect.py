@@ -69,7 +69,7 @@ def embedded_path(url: str) -> Path:
 
 def _open_embedded(url: str, name: str, connect_timeout: float) -> Broker:
     if not platforms.HAS_DAEMONS:
-        from flowctl.broker.absent import AbsentBroker
+        from flowctl.broker.embedded.absent import AbsentBroker
 
         return cast("Broker", AbsentBroker())
 

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
 if sys.platform == "win32":
+    import errno
     import msvcrt
 
     CLOSE_SIGNAL = 21  # SIGBREAK
@@ -44,6 +45,20 @@ if sys.platform == "win32":
         """Change nothing: a console shows keys only while a program reads a line."""
         yield
 
+    def is_closed_pipe(error: OSError) -> bool:
+        """Return whether a write failed because the reader of stdout has ended."""
+        # The C library reports that as an invalid argument.
+        is_invalid = error.errno == errno.EINVAL and error.filename is None
+        return isinstance(error, BrokenPipeError) or (is_invalid and _is_stdout_broken())
+
+    def _is_stdout_broken() -> bool:
+        try:
+            sys.stdout.write("\n")
+            sys.stdout.flush()
+        except OSError:
+            return True
+        return False
+
     def flush_c_streams() -> None:
         """Write what C code has left in the buffers of its streams."""
         import ctypes  # slow to import
@@ -70,6 +85,10 @@ else:
             yield
         finally:
             termios.tcsetattr(sys.stdin, termios.TCSANOW, before)
+
+    def is_closed_pipe(error: OSError) -> bool:
+        """Return whether a write failed because the reader of a pipe has ended."""
+        return isinstance(error, BrokenPipeError)
 
     def flush_c_streams() -> None:
         """Write what C code has left in the buffers of its streams."""
