@@ -270,8 +270,8 @@ def _late(timeout: float) -> str:
 
 
 def _command(file: Path) -> list[str]:
-    # With UTF-8 in files and pipes, as on hosts.
-    return [sys.executable, "-P", "-X", "utf8", "-m", "agentd.local", str(file)]
+    # With UTF-8 in files and pipes, as on hosts. PyCharm's debugger needs -X as the first option.
+    return [sys.executable, "-X", "utf8", "-P", "-m", "agentd.local", str(file)]
 
 
 def _wait(control: Control, file: Path, timeout: float) -> int:
