@@ -86,9 +86,9 @@ class SharedFlow:
             return True
 
         return any(
-            part.spec.timeout
-            for assignment in (runner.assignment for runner in self._runners)
-            for part in (assignment.processor, *assignment.sockets)
+            runner.assignment.processor.spec.timeout
+            or any(socket.spec.timeout for socket in runner.assignment.sockets)
+            for runner in self._runners
         )
 
     @contextmanager
