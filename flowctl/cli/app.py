@@ -14,6 +14,7 @@ import typer
 from flowctl.base import exit_codes
 from flowctl.base.config.settings import CLIENT_CONTEXT
 from flowctl.base.system import ssh_calls
+from flowctl.base.system.terminal import is_closed_pipe
 from flowctl.cli.command_list import COMMANDS, DAILY
 from flowctl.cli.frame.flags import Color, Flags, OutputFormat, hoist
 from flowctl.cli.frame.interrupts import reliable_interrupts
@@ -212,7 +213,7 @@ def _report_error(error: Exception, words: list[str]) -> int:
         # Before Python 3.12, an interrupt while an import creates a class is a RuntimeError.
         case typer.Abort() | RuntimeError(__cause__=KeyboardInterrupt()):
             code = exit_codes.INTERRUPTED
-        case BrokenPipeError():
+        case OSError() if is_closed_pipe(error):
             code = exit_codes.CLOSED_PIPE
         case OSError() if is_unwritable(error):
             code = report_error(FlowError(f"cannot write to stdout: {error.strerror}"), words)
