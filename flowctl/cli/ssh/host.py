@@ -21,7 +21,8 @@ from typing import TYPE_CHECKING
 import flowctl
 from flowctl.base import decoding
 from flowctl.base.config.settings import HOST_CONTEXT
-from flowctl.base.system import ssh_calls, ssh_processes, time_zones
+from flowctl.base.system import processes, ssh_calls, ssh_processes, time_zones
+from flowctl.base.system.polling import poll
 from flowctl.cli.frame.session import Session
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.cli.ssh.link import HAS_HEARTBEATS, SILENCE, Kind, Link, Request
@@ -98,20 +99,16 @@ def begin(session: Session) -> None:
 
 def _end_command_on_terminal(argument: str) -> None:
     """End the flowctl with this last argument, if it still runs; `sshd` may not notice a loss."""
-    import psutil  # slow to import
+    for pid, words in processes.command_lines():
+        if words[-2:] != [ssh_calls.OPTION, argument]:
+            continue
 
-    commands = [
-        process
-        for process in psutil.process_iter(["cmdline"])
-        if (process.info["cmdline"] or [])[-2:] == [ssh_calls.OPTION, argument]
-    ]
-    for process in commands:
-        with suppress(psutil.Error):
-            process.terminate()
+        with suppress(OSError):  # it has ended, or is the `sudo` that started it
+            os.kill(pid, signal.SIGTERM)
 
-    for process in psutil.wait_procs(commands, _END_TIMEOUT)[1]:
-        with suppress(psutil.Error):
-            process.kill()
+        # A write to the silent terminal may block its cleanup.
+        if all(processes.arguments(pid) for _ in poll(0.1, timeout=_END_TIMEOUT)):
+            processes.kill_tree(pid, argument)
 
 
 def _adopt(request: Request) -> list[str]:
