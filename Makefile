@@ -105,7 +105,8 @@ test-newest: programs $(VENV)/.installed-dev  ## Test with the newest Python, Ra
 	@status=0; \
 	POSTGRES_ACCESS=owner $(NEWEST_PYTEST) $(NEWEST_TESTS) tests/acceptance/test_user_code.py \
 		tests/integration/test_connection_limits.py tests/integration/test_managed_broker.py || status=1; \
-	$(NEWEST_PYTEST) tests/integration/test_rabbit_nodes.py tests/integration/test_rabbit_consumers.py || status=1; \
+	$(NEWEST_PYTEST) tests/integration/test_rabbit_nodes.py tests/integration/test_rabbit_consumers.py \
+		tests/integration/test_stale_standby.py || status=1; \
 	POSTGRES_ACCESS=pooled $(NEWEST_PYTEST) $(NEWEST_TESTS) -k 'not test_broker_ and not sqlite and not [embedded' || status=1; \
 	for celery in celery==5.3.0 celery; do \
 		CELERY_REQUIREMENT=$$celery $(PY) -m pytest -q tests/acceptance/test_celery_effects.py || status=1; \

@@ -42,6 +42,7 @@ from agentd.provisioning.packages import CodePackages, Packages
 from agentd.provisioning.sources import Code, fetch_code
 from flowctl.base.clock import Clock, SystemClock
 from flowctl.base.config.settings import Settings, load
+from flowctl.base.system.programs import python_of, scripts_of
 from flowctl.errors import BuildFailed, Denied, InvalidInput
 from flowctl.model.addresses import address_of
 from flowctl.model.cluster.placement import Assignment
@@ -341,7 +342,7 @@ def _venv(
     env: Mapping[str, str],
 ) -> str:
     """Return the interpreter of the environment with these packages, building it if missing."""
-    python = folder / "bin" / "python"
+    python = python_of(folder)
     with build_lock(folder, clock=clock):
         if not python.exists():
             shutil.rmtree(folder, ignore_errors=True)
@@ -359,7 +360,7 @@ def _move(work: Path, folder: Path) -> None:
     """Rewrite the paths in the scripts of an environment for its final folder."""
     old = str(work).encode()
     new = str(folder).encode()
-    for script in (work / "bin").iterdir():
+    for script in scripts_of(work).iterdir():
         if script.is_symlink() or not script.is_file() or script.stat().st_size > _SHEBANG_BYTES:
             continue
         text = script.read_bytes()

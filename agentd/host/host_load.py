@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from agentd.host.resources import WorkerUsage
 from flowctl.model.cluster.fleet import Resources
-from flowctl.services.daemons.host_limits import usable_cores
+from flowctl.services.daemons.host_limits import core_limit
 
 MEMORY_HOLD = 10.0
 CPU_HOLD = 30.0
@@ -56,7 +56,7 @@ class HostLoad:
     def add_to(self, host: Resources, workers: Collection[WorkerUsage], now: float) -> Resources:
         """Return the measurements of the host with those of its workers."""
         if now - self._cores_read_at >= _CORES_INTERVAL:
-            self._cores = float(usable_cores())
+            self._cores = round(core_limit(), 2)
             self._cores_read_at = now
 
         memory = sum(worker.executor_memory for worker in workers)

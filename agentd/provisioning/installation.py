@@ -19,6 +19,7 @@ from agentd.provisioning.installers import Installers, Site
 from agentd.provisioning.packages import Packages
 from agentd.provisioning.project_install import ProjectInstallation
 from flowctl.base.clock import Clock
+from flowctl.base.system.programs import package_folders
 from flowctl.errors import BuildFailed
 from flowctl.recipe.syntax.requirements import local_package
 
@@ -87,7 +88,7 @@ def install(site: Site, folder: Path, packages: Packages, log: BuildLog, clock: 
 
 def add_child_hook(venv: Path) -> None:
     """Give an environment the `_CHILD_HOOK`, unless it has it."""
-    for site in venv.glob("lib/python3*/site-packages"):
+    for site in package_folders(venv):
         hook = site / "flowctl-children.pth"
         if not hook.exists():
             hook.write_text(_CHILD_HOOK)

@@ -22,7 +22,13 @@ from agentd.provisioning.build_errors import is_unresolved
 from agentd.provisioning.builds import BuildLog, build_once, tool_environment
 from agentd.provisioning.index_settings import BEST_MATCH, IndexSettings
 from flowctl.base.clock import Clock
-from flowctl.base.system.programs import find_uv
+from flowctl.base.system.programs import (
+    beside_python,
+    find_uv,
+    package_folders,
+    program_of,
+    python_of,
+)
 from flowctl.errors import BuildFailed
 from flowctl.recipe.dependencies.pyproject import allows
 from flowctl.recipe.dependencies.tool_versions import SUPPORTED
@@ -64,7 +70,7 @@ class Installers:
         self._clock = clock
         self.log = log
         self.folder = folder
-        self.python = str(folder / "bin" / "python")
+        self.python = str(python_of(folder))
         self._host_uv = find_uv() if site.is_host else ""
         self._has_pip = False
         self.versions = dict(SUPPORTED)
@@ -78,7 +84,7 @@ class Installers:
     @property
     def site_packages(self) -> Path:
         """The folder of the installed packages."""
-        return next(self.folder.glob("lib/*/site-packages"))
+        return package_folders(self.folder)[0]
 
     def make_environment(self, *, is_empty: bool) -> None:
         """Create the virtual environment."""
@@ -93,6 +99,8 @@ class Installers:
         if self._has_pip or not self._site.is_host:
             return
         version = self.site_packages.parent.name
+        if not version.startswith("py"):  # Lib, on Windows
+            return
         ensurepip = Path(self._site.python).resolve().parents[1] / "lib" / version / "ensurepip"
         folder = ensurepip / "_bundled"
         if ensurepip.is_dir() and not folder.is_dir():
@@ -179,11 +187,11 @@ class Installers:
         in_path = shutil.which("uv") if self._site.is_host else None
         if in_path and in_path != self._host_uv and self._fits("uv", [in_path, "--version"]):
             return in_path
-        return str(self._provide("uv") / "bin" / "uv")
+        return str(program_of(self._provide("uv"), "uv"))
 
     @cached_property
     def _has_suitable_uv(self) -> bool:
-        is_of_extra = self._host_uv == str(Path(sys.executable).with_name("uv"))
+        is_of_extra = self._host_uv == str(beside_python("uv"))
         if is_of_extra and self.versions["uv"] == SUPPORTED["uv"]:
             return True
         return bool(self._host_uv) and self._fits("uv", [self._host_uv, "--version"])
@@ -195,7 +203,7 @@ class Installers:
             for python in _poetry_interpreters():
                 if self._fits("poetry", [python, "-I", "-c", _POETRY_VERSION]):
                     return python
-        return str(self._provide("poetry") / "bin" / "python")
+        return str(python_of(self._provide("poetry")))
 
     def _make(self, base: str, folder: Path, *, with_pip: bool = False) -> None:
         if self._host_uv:
@@ -216,13 +224,13 @@ class Installers:
         """The program that starts the pip of the base interpreter, or else another one."""
         with suppress(BuildFailed):
             output = self.run([self._site.python, "-I", "-c", _FIND_PIP], "looking for pip")
-            if match := re.search(r"^pip (/.+)", output, re.MULTILINE):
+            if match := re.search(r"^pip ((?:/|\w:).+)", output, re.MULTILINE):
                 return match[1]
         if wheel := bundled_pip():
             return f"{wheel}/pip"
         if not self._host_uv:
             raise self.log.fail("there is no pip 22.3 or newer", remedy="install pip or uv")
-        return str(next(self._provide("pip").glob(f"lib/*/site-packages/pip/{_PIP_RUNNER}")))
+        return str(package_folders(self._provide("pip"))[0] / "pip" / _PIP_RUNNER)
 
     def _fits(self, tool: str, command: Sequence[str]) -> bool:
         """Return whether a command prints a version of a tool that builds can use."""
@@ -242,7 +250,7 @@ class Installers:
 
         def fill(work: Path) -> None:
             self._make(base, work)
-            self._install_tool(requirement, str(work / "bin" / "python"))
+            self._install_tool(requirement, str(python_of(work)))
 
         try:
             build_once(folder, fill, clock=self._clock)

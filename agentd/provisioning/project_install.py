@@ -31,6 +31,7 @@ from agentd.provisioning.build_variables import BuildVariables
 from agentd.provisioning.index_settings import default_index, is_pypi
 from agentd.provisioning.installers import INSTALLING, Installers
 from agentd.provisioning.sources import inside
+from flowctl.base.distributions import CLIENT
 from flowctl.base.text import texts
 from flowctl.errors import BuildFailed
 from flowctl.recipe.dependencies import project_indexes, pyproject
@@ -469,7 +470,7 @@ def _indexes(selected: dict[str, Table]) -> dict[str, str]:
 
 
 def _own_version() -> str:
-    installed = find_installed()
+    installed = find_installed() or find_installed(CLIENT)
     return installed.version if installed else "0"
 
 

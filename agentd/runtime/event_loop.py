@@ -232,9 +232,9 @@ class EventLoop:
 
     def _end(self, find: Callable[[], set[Any]]) -> bool:
         """Cancel tasks, also those that they start meanwhile; return whether all ended in time."""
-        deadline = self.loop.time() + GRACE
+        deadline = self.loop.time() - interrupts.time_at_prompts() + GRACE
         while tasks := find():
-            left = deadline - self.loop.time()
+            left = deadline - self.loop.time() + interrupts.time_at_prompts()
             if left <= 0:
                 return False
             for task in tasks:

@@ -131,7 +131,7 @@ def foreign_frames(frames: Iterable[FrameType]) -> list[FrameType]:
 
 def is_installed(frame: FrameType) -> bool:
     """Return whether a frame belongs to an installed package."""
-    return "-packages/" in frame.f_code.co_filename
+    return f"-packages{os.sep}" in frame.f_code.co_filename
 
 
 def failure_of(error: BaseException) -> dict[str, Any]:

@@ -326,7 +326,7 @@ def _statements(migration: str, driver: Driver) -> list[str]:
 
 @cache
 def _substituted(migration: Path, substitutions: tuple[tuple[str, str], ...]) -> list[str]:
-    lines = migration.read_text().splitlines()
+    lines = migration.read_text("utf-8").splitlines()
     text = "\n".join(line for line in lines if not line.startswith("--"))
     statements = (Template(part).substitute(dict(substitutions)) for part in text.split(";"))
     # A line for the other database system has become a comment, and Postgres refuses an empty

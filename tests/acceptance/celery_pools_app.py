@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import subprocess
 from importlib import import_module
 
 PATCH = os.environ.get("PATCH", "")
@@ -74,3 +75,8 @@ def linger(computes: bool = False) -> str:
                 time.sleep(3600)
     except SoftTimeLimitExceeded:
         return "cleaned up"
+
+
+@app.task(name="run_program")
+def run_program(script):
+    subprocess.run(["sh", "-c", script], check=False)

@@ -87,6 +87,21 @@ def test_time_limits_interrupt_greenlets(app: Celery, queue: str) -> None:
         call(app, queue, "linger", time_limit=0.2)
 
 
+def test_a_hard_limit_kills_only_the_programs_of_its_task(app: Celery, tmp_path: Path) -> None:
+    gate, pid_file = tmp_path / "gate", tmp_path / "pid"
+    waiting = f"until [ -e {gate} ]; do sleep 0.05; done"
+    bystander = app.send_task("run_program", (f"touch {gate}.in; {waiting}; touch {gate}.out",))
+    until(gate.with_suffix(".in").exists, "the other task runs")
+
+    with pytest.raises(exceptions.TimeLimitExceeded):
+        call(app, "celery", "run_program", f"echo $$ >{pid_file}; {waiting}", time_limit=2)
+    until(lambda: not Path("/proc", pid_file.read_text().strip(), "cwd").exists(), "it has ended")
+
+    gate.touch()
+    bystander.get(TIMEOUT)
+    assert gate.with_suffix(".out").exists()
+
+
 def test_a_soft_limit_interrupts_a_patched_process_that_computes(app: Celery) -> None:
     assert call(app, "single", "linger", True, soft_time_limit=2) == "cleaned up"
 

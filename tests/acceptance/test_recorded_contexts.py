@@ -52,7 +52,9 @@ def test_the_call_and_what_it_sends_see_the_recorded_context(
 
     cluster = start_cluster(request, home=tmp_path / "cluster")
     cluster.flowctl("apply", "shop:app", "--wait", "-y")
-    cluster.flowctl("schedule", "backfill", "begin", "--from", "2025-01-01", "--to", "2025-01-01T12:00")
+    cluster.flowctl(
+        "schedule", "backfill", "begin", "--from", "2025-01-01", "--to", "2025-01-01T12:00"
+    )
     with cluster.control() as control:
         only_failed = CallFilter(status=(CallStatus.FAILED,))
         until(lambda: control.store.traffic.calls.page(only_failed)[0], "the report fails")

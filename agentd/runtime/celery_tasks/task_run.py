@@ -248,7 +248,7 @@ class TaskRun:
                     os._exit(0)
                 call["is_reported"] = True
                 wire.send(INTERRUPTED, encode({"has_stuck_thread": True}))
-                raise_in(self._thread, CallCancelled)
+                _cancel_with_programs(self._thread)
 
     def _report_hard_limit(self, error: Exception, limit: float) -> None:
         """Call the two methods that Celery's pool calls.
@@ -269,3 +269,14 @@ def _from_task(traceback: str) -> str:
         part for part in parts[1:-1] if "/celery/app/trace.py" not in part.partition("\n")[0]
     ]
     return excerpt('\n  File "'.join([parts[0], *of_task, *parts[1:][-1:]]), TRACEBACK)
+
+
+def _cancel_with_programs(thread: int) -> None:
+    """End the thread of the present call in a shared executor, and the programs of that call."""
+    from ..call_programs import kill_programs  # only shared executors load it
+
+    running = own_call()
+    programs = list(running.programs) if running else []
+
+    raise_in(thread, CallCancelled)
+    kill_programs(programs)

@@ -29,7 +29,8 @@ def direct_requirement() -> str:
 
     It is empty if that is unknown or gone.
     """
-    texts = (installed.read_text("direct_url.json") for installed in distributions(name=CLUSTER))
+    name, extra = (CLUSTER, "") if find_installed() else (CLIENT, "[cluster]")
+    texts = (installed.read_text("direct_url.json") for installed in distributions(name=name))
     origin = json.loads(next(filter(None, texts), "{}"))
     url = origin.get("url", "")
     if not url or (
@@ -40,7 +41,7 @@ def direct_requirement() -> str:
         url = f"{vcs['vcs']}+{url}@{vcs['commit_id']}"
     if folder := origin.get("subdirectory"):
         url += f"#subdirectory={folder}"
-    return f"{CLUSTER} @ {url}"
+    return f"{name}{extra} @ {url}"
 
 
 def version_mismatch() -> str:

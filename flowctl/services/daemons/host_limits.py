@@ -16,11 +16,16 @@ from flowctl.base.system.processes import allowed_cores
 
 def usable_cores(proc: Path = procfs.SELF) -> int:
     """Return the number of CPUs that this process may use, rounded up."""
+    return max(1, math.ceil(core_limit(proc)))
+
+
+def core_limit(proc: Path = procfs.SELF) -> float:
+    """Return the CPU seconds per second that this process may use."""
     quotas = [_quota(_read_fields(group / "cpu.max")) for group in _groups(proc, "")]
     for group in _groups(proc, "cpu"):
         files = group / "cpu.cfs_quota_us", group / "cpu.cfs_period_us"
         quotas.append(_quota([word for file in files for word in _read_fields(file)]))
-    return max(1, math.ceil(min([allowed_cores(), *quotas])))
+    return float(min([allowed_cores(), *quotas]))
 
 
 def memory_limit(proc: Path = procfs.SELF) -> int | None:

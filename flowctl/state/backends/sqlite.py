@@ -18,10 +18,10 @@ from functools import lru_cache
 from itertools import accumulate
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote
 
 from flowctl.base.clock import time_left
 from flowctl.base.system import wakeup
+from flowctl.base.system.files import path_in_url
 from flowctl.base.system.write_lock import Gate, check_sqlite
 from flowctl.errors import Conflict, FlowError, InvalidInput, Misconfigured, StateUnavailable
 from flowctl.model.ids import new_id
@@ -137,7 +137,7 @@ class SqliteDriver(Driver):
         """Return a new connection in autocommit."""
         check_sqlite()
         connection = sqlite3.connect(
-            f"file:{quote(str(self.path))}?mode=rw",
+            f"{self.path.as_uri()}?mode=rw",
             uri=True,
             timeout=DATABASE_TIMEOUT,
             isolation_level=None,
@@ -415,7 +415,6 @@ def _parse(url: str) -> tuple[Path, str]:
     """Return the file and the `synchronous` level of a URL."""
     rest, _, option = url.removeprefix("sqlite:").partition("?synchronous=")
     level = option.lower() or "full"
-    path = "/" + rest.lstrip("/")
-    if not rest.startswith("///") or path == "/" or level not in _SYNCHRONOUS:
+    if not rest.startswith("///") or not rest.strip("/") or level not in _SYNCHRONOUS:
         raise Misconfigured(f'invalid database URL "{url}"', remedy="use sqlite:////absolute/path")
-    return Path(path), level
+    return path_in_url(rest), level
