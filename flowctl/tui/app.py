@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import os
-import signal
 import sys
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -18,6 +17,7 @@ from textual.app import App
 from flowctl.base.clock import Clock, SystemClock
 from flowctl.base.config.contexts import DEFAULT
 from flowctl.base.config.settings import Settings, load
+from flowctl.base.system import terminal
 from flowctl.errors import Denied
 from flowctl.model.cluster.access import Role, Token
 from flowctl.output.render.basics.tones import Tone
@@ -237,8 +237,7 @@ class Cockpit(App[None], inherit_bindings=False):
 
     def on_load(self) -> None:
         """Restore the terminal on SIGTERM, too."""
-        with suppress(NotImplementedError):  # a loop on Windows, where nothing sends it
-            asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, self.exit)
+        terminal.handle_termination(asyncio.get_running_loop(), self.exit)
 
     def on_ready(self) -> None:
         """Run the command given on the command line."""

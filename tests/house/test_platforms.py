@@ -18,7 +18,7 @@ OWNERS = (
     "agentd/runtime/system.py",
     "flowctl/portable/formats/system.py",
 )
-ASKS = re.compile(
+CONDITION = re.compile(
     r"(sys\.platform|os\.name|platform\.system\(\))( (==|!=|in|not) |\.startswith)"
     r"|(if|==|!=) (sys\.platform|os\.name)\b|platforms\.NAME (==|!=|in)|psutil\.(WINDOWS|MACOS|LINUX)"
 )
@@ -28,17 +28,19 @@ def test_no_other_module_depends_on_the_platform() -> None:
     files = (
         file for top in ("flowctl", "agentd", "schedulerd") for file in (ROOT / top).rglob("*.py")
     )
-    asking = [str(file.relative_to(ROOT)) for file in files if ASKS.search(file.read_text())]
+    dependent = [
+        str(file.relative_to(ROOT)) for file in files if CONDITION.search(file.read_text())
+    ]
 
-    assert [file for file in asking if not file.startswith(OWNERS)] == []
-    assert "flowctl/base/system/file_locks.py" in asking
+    assert [file for file in dependent if not file.startswith(OWNERS)] == []
+    assert "flowctl/base/system/file_locks.py" in dependent
 
 
 @pytest.mark.parametrize(
     "code", ['sys.platform == "win32"', 'os.name != "nt"', 'sys.platform.startswith("linux")']
 )
 def test_a_condition_on_the_platform_is_found(code: str) -> None:
-    assert ASKS.search(code)
+    assert CONDITION.search(code)
 
 
 def test_the_files_that_need_linux_exist() -> None:

@@ -6,8 +6,12 @@ import io
 import os
 import signal
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from asyncio import AbstractEventLoop
 
 if sys.platform == "win32":
     import errno
@@ -95,3 +99,9 @@ else:
         import ctypes  # slow to import
 
         ctypes.CDLL(None).fflush(None)
+
+
+def handle_termination(loop: AbstractEventLoop, act: Callable[[], object]) -> None:
+    """Let a loop call `act` at SIGTERM, which Windows never sends."""
+    if sys.platform != "win32":
+        loop.add_signal_handler(signal.SIGTERM, act)

@@ -53,10 +53,10 @@ class GitIndex:
 
         if tracked.mode == _LINK:
             folder = posixpath.dirname(path)
-            target = posixpath.normpath(posixpath.join(folder, content.decode(errors="replace")))
-            if target.split("/")[0] in ("", ".."):
+            linked = posixpath.normpath(posixpath.join(folder, content.decode(errors="replace")))
+            if linked.split("/")[0] in ("", ".."):
                 return None
-            return "link", posixpath.relpath(f"/{target}", f"/{folder}").encode()
+            return "link", posixpath.relpath(f"/{linked}", f"/{folder}").encode()
 
         if tracked.has_added_returns:
             content = content.replace(b"\r\n", b"\n")
