@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import subprocess
 from importlib import import_module
 
 PATCH = os.environ.get("PATCH", "")
@@ -15,6 +14,7 @@ elif PATCH == "eventlet":
     import_module("eventlet").monkey_patch()
 
 import asyncio  # noqa: E402
+import subprocess  # noqa: E402
 import time  # noqa: E402
 
 from celery import Celery  # noqa: E402
