@@ -13,6 +13,7 @@ from flowctl.planning.free_capacity import Constraint, FreeCapacity, constraint_
 
 _NAMED = 3
 """The networks or processors that a clause names."""
+_SUBJECTS = {"": "slots are held by", "memory": "memory is reserved by", "gpu": "GPUs are held by"}
 
 
 class Holders:
@@ -21,36 +22,44 @@ class Holders:
     def __init__(self, fleet: Fleet, capacity: FreeCapacity) -> None:
         self._fleet = fleet
         self._capacity = capacity
-        self._networks: dict[tuple[Constraint, bool], dict[str, Counter[str]]] = {}
-        self._clauses: dict[tuple[Constraint, bool, str], str] = {}
+        self._networks: dict[tuple[Constraint, str], dict[str, Counter[str]]] = {}
+        self._clauses: dict[tuple[Constraint, str, str], str] = {}
 
     def describe(self, processor: Processor) -> str:
         """Return who has the most executors there; empty if there are none.
 
         Other networks are named as a whole, because the user may have no right to see their
-        processors. If a slot is free, only the executors that reserve something are in the way.
+        processors. If a slot is free, only the executors that reserve what is lacking count.
         """
         spec = processor.spec
-        reserves = bool(spec.resources and self._capacity.largest(spec))
+        reserves = self._lacking_resource(spec)
         key = constraint_of(spec), reserves
         if key not in self._networks:
-            self._networks[key] = self._count(spec, reserves=reserves)
+            self._networks[key] = self._count(spec, reserves)
 
         networks = self._networks[key]
         own = processor.network if processor.network in networks else ""
         if (*key, own) not in self._clauses:
             names = _names(networks, own)
-            subject = "executors with reservations:" if reserves else "slots are held by"
+            subject = _SUBJECTS[reserves]
             self._clauses[*key, own] = f"{subject} {first_of(names, _NAMED)}" if names else ""
 
         return self._clauses[*key, own]
 
-    def _count(self, spec: ProcessorSpec, *, reserves: bool) -> dict[str, Counter[str]]:
+    def _lacking_resource(self, spec: ProcessorSpec) -> str:
+        """Return the field of `resources` that is in the way; empty if slots are."""
+        largest = self._capacity.largest(spec) if spec.resources else None
+        if largest is None:
+            return ""
+
+        return "gpu" if spec.resources.gpu > largest.gpus[0] else "memory"
+
+    def _count(self, spec: ProcessorSpec, reserves: str) -> dict[str, Counter[str]]:
         """Return the executors on the suitable agents by processor, the largest network first."""
         networks: dict[str, Counter[str]] = defaultdict(Counter)
         for agent in self._capacity.candidates(spec):
             for processor, executors in self._by_agent[agent.name]:
-                if processor.spec.resources or not reserves:
+                if not reserves or getattr(processor.spec.resources, reserves):
                     networks[processor.network][processor.name] += executors
 
         return dict(sorted(networks.items(), key=lambda item: (-item[1].total(), item[0])))

@@ -53,6 +53,11 @@ def why_unplaced(
     if constraint := _constraint_text(spec):
         reason += f" (only agents {constraint})"
 
+    if spec.resources and not any(
+        Amounts.from_agent(one).fits(spec.resources) for one in candidates
+    ):
+        return reason  # it would not fit an empty agent either
+
     exceeded = [agent.name for agent in capacity.out_of_memory if is_eligible(agent, spec)]
     closed = exceeded and f"no memory is left on {first_of(exceeded)}"
     return "; ".join(text for text in (reason, holders, closed) if text)

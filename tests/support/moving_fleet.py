@@ -42,6 +42,8 @@ class MovingFleet:
         """Agents whose workers cannot reach the broker."""
         self.busy: dict[str, float] = {}
         """Deployments whose executors all run a call, until this time."""
+        self.memory: dict[str, int] = {}
+        """The memory that the workers of deployments use."""
         self.unplaced: dict[str, str] = {}
         self.steps: list[PlacementStep] = []
         self.moves: list[Move] = []
@@ -178,5 +180,11 @@ class MovingFleet:
         ready = self._ready[item.name]
         busy = ready if self.now < self.busy.get(item.name, 0.0) else 0
         return fleets.worker(
-            item.name, ready, agent=item.agent, network=item.network, status=status, busy=busy
+            item.name,
+            ready,
+            agent=item.agent,
+            network=item.network,
+            status=status,
+            busy=busy,
+            memory=self.memory.get(item.name, 0),
         )

@@ -13,18 +13,23 @@ from collections.abc import Iterable, Iterator, Mapping, Set
 from copy import copy
 from functools import cached_property
 
+from msgspec.structs import replace
+
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.networks.flow import ProcessorSpec
+from flowctl.model.states import Desired
 from flowctl.planning.amounts import Amounts
+from flowctl.planning.desired_concurrency import is_eligible
 from flowctl.planning.free_capacity import Constraint, constraint_of
 from flowctl.planning.moving import movable
 from flowctl.planning.moving.layout import Layout, owner_of
 from flowctl.planning.moving.move import Move
 from flowctl.planning.moving.room_search import Departure, Kind, Resident, RoomSearch
+from flowctl.planning.moving.used_memory import copies_to_end
 from flowctl.planning.placement import Key, Unplaced, precedence
 
 Demand = tuple[Kind, bool]
-"""A kind of pending executors, and whether they belong to production."""
+"""A kind of pending executors, and whether copies end for them."""
 
 _NOWHERE = frozenset[str]()
 _MOST_WORK = 6000
@@ -88,15 +93,17 @@ class Room:
         # The strategy of an extension may decline the room, which would then be made in vain.
         keys = [key for key in self._pending if movable.has_built_in_strategy(layout, key[0])]
         for key in sorted(keys, key=lambda key: precedence(layout.fleet, layout.processors[key])):
-            self._serve(key, self._pending[key])
+            if not self._serve(key, self._pending[key]) and is_running_production(layout, key):
+                self._free_memory(key)
 
         self._plan.hopeless = self._exhausted - self._served
         return self._plan
 
-    def _serve(self, key: Key, executors: int) -> None:
-        spec = self._layout.processors[key].spec
-        kind = Kind(self._allowed_agents(spec), spec.resources)
-        is_production = key[0] not in self._layout.fleet.copies
+    def _serve(self, key: Key, executors: int) -> bool:
+        """Plan the room for executors of a processor; return False if some get none."""
+        processor = self._layout.processors[key]
+        kind = Kind(self._allowed_agents(processor.spec), processor.spec.resources)
+        is_production = is_running_production(self._layout, key)
         demand = kind, is_production
         if demand not in self._exhausted and not self._may_have_room(demand):
             self._exhausted.add(demand)
@@ -105,12 +112,12 @@ class Room:
             agents = self._take_free_room(kind)
             if not agents and self._search.work > _MOST_WORK:
                 self._plan.served.add(key)
-                return
+                return True
 
             agents = agents or self._make_room(kind, is_production=is_production)
             if not agents:
                 self._exhausted.add(demand)
-                return
+                break
 
             executors -= 1
             self._served.add(demand)
@@ -118,6 +125,27 @@ class Room:
             self._plan.agents.update(agents)
             if is_production:
                 self._plan.for_production.update(agents)
+
+        return not executors
+
+    def _free_memory(self, key: Key) -> None:
+        """End the copies whose use of memory keeps production away from an agent."""
+        spec = self._layout.processors[key].spec
+        for agent in self._layout.capacity.out_of_memory:
+            if agent.name not in self._plan.for_production:
+                copies = copies_to_end(self._layout, agent, spec)
+                if copies is None:
+                    continue
+
+                for source in copies:
+                    self._plan.departures += [Departure(source, "")] * self._layout.executors(
+                        source
+                    )
+                self._plan.for_production.add(agent.name)
+
+            if is_eligible(agent, spec):
+                self._plan.served.add(key)
+                return
 
     def _may_have_room(self, demand: Demand) -> bool:
         """Return False in the usual cases without any hope, at little cost."""
@@ -206,11 +234,26 @@ class Room:
                 if key in self._barred:
                     targets -= self._barred[key]
 
-            if targets or (is_copy and not deployment.pinned):
-                calls = self._calls.get((deployment.network, deployment.name))
-                busy = spec.executors_for(calls) if calls else 0
+            if targets:
                 kind = Kind(targets, spec.resources)
-                yield Resident(deployment, kind, self._staying(deployment), busy, is_copy)
+                yield Resident(
+                    deployment, kind, self._staying(deployment), self._busy(deployment), is_copy
+                )
+            elif is_copy and not deployment.pinned:
+                yield self._ending(deployment, self._staying(deployment), self._busy(deployment))
+
+    def _ending(self, deployment: Deployment, executors: int, busy: int) -> Resident:
+        """Return executors of a copy that cannot move."""
+        spec = self._layout.processor(deployment).spec
+        bound = movable.networks_with_files(self._layout.agents[deployment.agent])
+        has_files = deployment.network in bound or movable.has_state_on_host(spec)
+
+        kind = Kind(_NOWHERE, spec.resources)
+        return Resident(deployment, kind, executors, busy, is_copy=True, has_files=has_files)
+
+    def _busy(self, deployment: Deployment) -> int:
+        calls = self._calls.get((deployment.network, deployment.name))
+        return self._layout.processor(deployment).spec.executors_for(calls) if calls else 0
 
     @cached_property
     def _calls(self) -> dict[Key, int]:
@@ -219,3 +262,36 @@ class Room:
         return {
             (worker.network, worker.deployment): worker.busy for worker in workers if worker.busy
         }
+
+
+class ImmediateRoom(Room):
+    """The room that idle copies can give at once, without waiting for any call or move."""
+
+    @cached_property
+    def _left(self) -> dict[str, Amounts]:
+        layout = self._layout
+        staying = [
+            deployment
+            for deployment in layout.fleet.deployments
+            if deployment.requested_status is not Desired.REMOVED
+            or (deployment.network, deployment.name) in self._calls
+        ]
+
+        left = Layout(replace(layout.fleet, deployments=tuple(staying))).capacity.left
+        return {name: left[name] for name in self._open}
+
+    def _residents(self, name: str) -> Iterator[Resident]:
+        for deployment in self._layout.on_agent[name]:
+            idle = self._layout.executors(deployment) - self._busy(deployment)
+            if (
+                idle > 0
+                and deployment.network in self._layout.fleet.copies
+                and not deployment.pinned
+            ):
+                yield self._ending(deployment, idle, 0)
+
+
+def is_running_production(layout: Layout, key: Key) -> bool:
+    """Return whether copies end for a processor; a paused one would not use their room."""
+    is_running = layout.processors[key].requested_status is Desired.RUNNING
+    return is_running and key[0] not in layout.fleet.copies

@@ -13,7 +13,7 @@ from flowctl.planning.moving import movable
 from flowctl.planning.moving.evacuation import is_evacuated
 from flowctl.planning.moving.layout import Layout, owner_of
 from flowctl.planning.moving.move import Move, begin, leaving_concurrency, reduce
-from flowctl.planning.moving.room import Room, RoomPlan
+from flowctl.planning.moving.room import ImmediateRoom, Room, RoomPlan
 from flowctl.planning.moving.running_moves import RunningMoves
 from flowctl.planning.moving.targets import Targets
 from flowctl.planning.placement import Key, Unplaced
@@ -21,6 +21,8 @@ from flowctl.planning.shortage import MAKING_ROOM
 
 COPY_PATIENCE = 10.0
 """Seconds for which production waits for the new executors of a copy that moves out of its way."""
+PATIENCE = 30.0
+"""Seconds for which production waits for calls and moves, although idle copies could end."""
 _RETRY_AFTER = 4.0
 """Seconds after which a search without a result is repeated, although no deployment has changed."""
 _NO_RETURN_FOR = 600.0
@@ -36,6 +38,8 @@ class RoomMaker:
         self.plan = RoomPlan()
         self._searched: tuple[int, float] = 0, 0.0
         """The revision and the time of the last plan that tried all demands."""
+        self._waiting_since: dict[Key, float] = {}
+        """For each processor that gets room, since when that is being made."""
         self._left_at: dict[Key, dict[str, float]] = {}
         """When each processor last left an agent to make room."""
 
@@ -60,6 +64,25 @@ class RoomMaker:
         hopeless = self.plan.hopeless if is_recent else ()
         room = Room(layout, self._targets.open, self._moves, self._barred(), hopeless)
         self.plan = room.plan(unplaced, stranded)
+
+        self._waiting_since = {key: self._waiting_since.get(key, now) for key in self.plan.served}
+        self._hurry(layout, unplaced, now)
+
+    def _hurry(self, layout: Layout, unplaced: Sequence[Unplaced], now: float) -> None:
+        """End idle copies instead, where production has waited too long for its room."""
+        overdue = [
+            lack
+            for lack in unplaced
+            if now - self._waiting_since.get((lack.network, lack.processor), now) >= PATIENCE
+            and lack.network not in layout.fleet.copies
+        ]
+        if not (overdue and layout.fleet.copies):
+            return
+
+        immediate = ImmediateRoom(layout, self._targets.open).plan(overdue)
+        self.plan.agents |= immediate.agents
+        self.plan.for_production |= immediate.for_production
+        self.plan.departures = immediate.departures or self.plan.departures
 
     def end_copies(self, layout: Layout) -> list[PlacementStep]:
         """Return the steps that take executors from copies, after their running calls."""

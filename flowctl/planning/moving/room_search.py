@@ -49,11 +49,18 @@ class Resident:
     busy: int
     """Those of `executors` that run a call."""
     is_copy: bool
+    has_files: bool = False
+    """Whether it would leave files or state on the host."""
 
     @property
-    def rank(self) -> tuple[bool, bool, int]:
-        """The least leaves first: idle executors, those of copies, and those of large workers."""
-        return self.executors <= self.busy, not self.is_copy, -self.executors
+    def harm(self) -> tuple[bool, bool]:
+        """The least leaves first: executors without files, and then idle ones."""
+        return self.has_files, self.executors <= self.busy
+
+    @property
+    def rank(self) -> tuple[tuple[bool, bool], bool, int]:
+        """After `harm`, the executors of copies leave first, and then those of large workers."""
+        return self.harm, not self.is_copy, -self.executors
 
 
 class Departure(NamedTuple):
@@ -68,7 +75,7 @@ class _Estimate(NamedTuple):
     """The effort of making room on an agent; the least is tried first."""
 
     departures: float
-    must_wait: bool
+    harm: tuple[bool, bool]
     used_slots: int
     agent: str
 
@@ -243,9 +250,9 @@ class RoomSearch:
             self._least_price(leavers, resource, lack) for resource, lack in lacking if lack > 0
         ]
         departures = max(prices, default=0)
-        must_wait = bool(leavers) and all(one.executors <= one.busy for one in leavers)
+        harm = min((resident.harm for resident in leavers), default=(False, False))
 
-        estimate = _Estimate(departures, must_wait, -left.slots, agent)
+        estimate = _Estimate(departures, harm, -left.slots, agent)
         self._estimates[agent][needs] = estimate
         return estimate
 

@@ -8,7 +8,7 @@ status is derived here from the deployments and workers of the processor.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from functools import partial
 
 from msgspec import Struct, structs
@@ -176,11 +176,15 @@ def check_network(
 def _check_processors(
     control: Control, stored: Sequence[Processor], since: Before
 ) -> waiting.ConditionState:
+    # First: the scheduler may retire such a deployment before the status is read.
+    agents = control.store.fleet.agents()
+    moving = {processor.address for processor in stored if _must_move(control, processor, agents)}
+
     current = [live(control, processor) for processor in stored]
     for processor in current:
         refuse_broken(processor)
-    agents = control.store.fleet.agents()
-    placed = [(processor, _check_placed(control, processor, agents)) for processor in current]
+
+    placed = [(processor, _check_placed(control, processor, moving)) for processor in current]
     missing = [(processor, placement) for processor, placement in placed if not placement.done]
     if missing:
         state = _find_blocked(control, missing) or _add_missing_daemon(control, missing[0][1])
@@ -216,14 +220,14 @@ def _with_calls(
 
 
 def _check_placed(
-    control: Control, processor: Processor, agents: Sequence[Agent]
+    control: Control, processor: Processor, moving: Container[str]
 ) -> waiting.ConditionState:
     """Return the same as `check_desired`, with its builds.
 
-    It is not done while the processor runs on agents that no longer fit.
+    It is not done while its address is in `moving`: it runs on agents that no longer fit.
     """
     state = check_desired(processor)
-    if state.done and _must_move(control, processor, agents):
+    if state.done and processor.address in moving:
         return waiting.ConditionState(False, f"{processor.name} is being moved")
     if not state.done and processor.status is ProcessorStatus.STARTING:
         deployments = control.store.fleet.deployments(processor.network, processor.name)

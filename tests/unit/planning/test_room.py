@@ -10,7 +10,8 @@ from msgspec.structs import replace
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.model.networks.reservations import Offer, Reservation
-from flowctl.planning.moving.room_making import COPY_PATIENCE
+from flowctl.model.states import Desired
+from flowctl.planning.moving.room_making import COPY_PATIENCE, PATIENCE
 from flowctl.planning.placement import plan
 from flowctl.planning.shortage import MAKING_ROOM
 from tests.support.fleets import START, agent, deployment, fleet, processor
@@ -208,6 +209,8 @@ def test_an_agent_whose_memory_is_exceeded_keeps_its_executors_and_gets_no_more(
         [processor("mail", concurrency=4)], agents, [deployment("mail.d1", "h1", 2)]
     )
 
+    world.memory["mail.d1"] = 2 * GIB
+
     world.run(20)
     assert world.load() == {"h1": 2, "h2": 1}
     assert world.unplaced["mail"].endswith("no memory is left on h1")
@@ -228,3 +231,96 @@ def test_a_move_that_exceeds_the_memory_of_its_target_is_not_repeated_at_once():
     world.run(50)
 
     assert len(world.moves) == 1
+
+
+@pytest.mark.parametrize(("leaking", "ended"), [("copy", {"copy"}), ("mail", set())])
+def test_a_copy_whose_memory_keeps_production_away_ends(leaking, ended):
+    world = MovingFleet(
+        [
+            processor("mail"),
+            processor("copy", network=PREVIEW),
+            processor("small", network=PREVIEW),
+        ],
+        [agent("h1", 8)],
+    )
+    world.memory = {"small.deploy1": 1, f"{leaking}.deploy1": 2 * GIB}
+    world.run(5)
+    world.steps.clear()
+
+    world.change_agent("h1", resources=offering(1, used=2))
+    world.run(10)
+    assert world.steps == []
+
+    world.add(processor("billing", age=9))
+    world.run(10)
+    assert {step.processor for step in world.steps} == ended
+    assert world.unplaced["billing"].endswith(MAKING_ROOM) == bool(ended)
+
+
+@pytest.mark.parametrize("network", ["shop", "shop--pr-18"])
+def test_an_idle_copy_ends_if_production_would_wait_for_a_long_call(network):
+    world = MovingFleet(
+        [
+            processor("long", network=network),
+            processor("idle", network=PREVIEW, labels=GPU),
+            processor("score", age=9, labels=GPU),
+        ],
+        [agent("h1", 2, labels=GPU), agent("h2", 1)],
+        [deployment("long.d1", network=network), deployment("idle.d1", network=PREVIEW)],
+    )
+    world.busy["long.d1"] = 100
+
+    world.run(int(PATIENCE))
+    assert world.ready() == {"long": 1, "idle": 1}
+
+    world.run(10)
+    assert world.ready() == {"long": 1, "score": 1}
+
+    world.run(70)
+    assert world.ready() == {"long": 1, "score": 1, "idle": 1}
+
+
+def test_a_copy_with_files_on_its_host_ends_last():
+    staging = "shop--staging"
+    world = MovingFleet(
+        [processor("files", network=staging, concurrency=2), processor("plain", network=PREVIEW)],
+        [agent("h1", 3, resources=Resources(networks_with_files=(staging,)))],
+    )
+    world.run(5)
+
+    world.add(processor("billing", age=9))
+    world.run(10)
+
+    assert world.ready() == {"files": 2, "billing": 1}
+
+
+def test_no_copy_ends_for_paused_production():
+    world = MovingFleet([processor("copy", network=PREVIEW)], [agent("h1", 1)])
+    world.run(5)
+
+    world.add(processor("billing", age=9, requested=Desired.PAUSED))
+    world.run(10)
+
+    assert world.ready() == {"copy": 1}
+
+
+@pytest.mark.parametrize(
+    ("needs", "holders"),
+    [
+        (Reservation(gpu=1), "; GPUs are held by shop/train (1)"),
+        (Reservation(memory=2 * GIB), "; memory is reserved by shop/render (1)"),
+        (Reservation(memory=3 * GIB), "(h1)"),
+    ],
+)
+def test_only_those_who_hold_what_is_lacking_are_named(needs, holders):
+    processors = [
+        processor("render", resources=Reservation(memory=GIB)),
+        processor("train", resources=Reservation(gpu=1)),
+        processor("score", age=9, resources=needs),
+    ]
+    host = agent(resources=Resources(offer=Offer(memory=2 * GIB, gpus=1)))
+
+    placed = fleet(processors, [host], [deployment("render.d1"), deployment("train.d1")])
+    (lack,) = plan(placed).unplaced
+
+    assert lack.reason.endswith(holders)

@@ -174,3 +174,21 @@ def test_a_wait_continues_while_the_scheduler_makes_room(control: Control) -> No
 
     write_health(control, snapshot, [replace(lack, reason=f"{lack.reason}; {MAKING_ROOM}")])
     assert outcome(control) == "waits"
+
+
+def test_a_deployment_that_is_retired_during_a_check_does_not_count_as_running(
+    control, monkeypatch
+):
+    apply(control, labels={"gpu": "yes"})
+    control.store.scheduling.acquire("s1", 600.0)
+    serve(control)
+    read_status = health.live
+
+    def read_before_the_scheduler(*arguments):
+        status = read_status(*arguments)
+        control.store.fleet.place([Retire(**PLACE)], term=None)
+        return status
+
+    monkeypatch.setattr(health, "live", read_before_the_scheduler)
+
+    assert not health.check_network(control, "shop").done
