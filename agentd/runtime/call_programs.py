@@ -20,13 +20,13 @@ from multiprocessing.process import BaseProcess
 from typing import Any, NamedTuple
 
 from . import origins
-from .process import TOKEN_VARIABLE
+from .process import POSITION_OF_ENV, TOKEN_VARIABLE
 from .running_call import RunningCall
 
 _ROUNDS = 50
 _PAUSE = 0.01
-_POSITION_OF_ENV = 10
-"""Among the arguments of `Popen`."""
+_PRUNE_INTERVAL = 64
+"""After so many further entries, a call forgets its processes that have ended."""
 _numbers = itertools.count(1)
 
 
@@ -44,7 +44,7 @@ def follow_programs() -> None:
 
     @wraps(start)
     def start_marked(program: Any, *arguments: Any, **options: Any) -> None:
-        if len(arguments) <= _POSITION_OF_ENV and (mark := _new_mark()):
+        if len(arguments) <= POSITION_OF_ENV and (mark := _present_mark()):
             variables = os.environ if options.get("env") is None else options["env"]
             options["env"] = {**variables, TOKEN_VARIABLE: mark}
         start(program, *arguments, **options)
@@ -52,7 +52,7 @@ def follow_programs() -> None:
 
     @wraps(system)
     def run_marked(command: Any) -> int:
-        if mark := _new_mark():
+        if mark := _present_mark():
             script = shlex.quote(os.fsdecode(command))
             command = f"export {TOKEN_VARIABLE}={mark}; exec /bin/sh -c {script} sh"
         return system(command)
@@ -83,43 +83,49 @@ def _follow(owner: Any, name: str, pid_of: Callable[[Any, Any], int]) -> None:
     setattr(owner, name, start_and_note)
 
 
-def _new_mark() -> str:
+def _present_mark() -> str:
     """Return the mark for a program that the present call starts; empty outside of calls."""
     call = origins.present_owner()
     if not isinstance(call, RunningCall):
         return ""
 
-    mark = f"{os.environ.get(TOKEN_VARIABLE, os.getpid())}.{next(_numbers)}"
-    call.programs.append(mark)
+    mark = call.mark or f"{os.environ.get(TOKEN_VARIABLE, os.getpid())}.{next(_numbers)}"
+    call.mark = mark
+    call.programs.add(mark)
     return mark
 
 
 def _note(pid: int) -> None:
     call = origins.present_owner() if pid else None
-    if isinstance(call, RunningCall) and (process := _read_process(pid)):
-        call.programs.append((pid, process.started))
+    if not (isinstance(call, RunningCall) and (process := _read_process(pid))):
+        return
+
+    call.programs.add((pid, process.started))
+    if len(call.programs) % _PRUNE_INTERVAL == 0:
+        for entry in call.programs.copy():
+            if isinstance(entry, tuple) and not _read_process(entry[0]):
+                call.programs.discard(entry)
 
 
-def kill_programs(programs: Collection[object]) -> bool:
+def kill_programs(programs: Collection[object], announce: Callable[[], None] | None = None) -> None:
     """Kill these entries of `RunningCall.programs` with their descendants, and wait for their end.
 
-    Return whether any was running.
+    If any is running, `announce` is called before the first kill.
     """
     selected = set(programs)
-    has_killed = False
 
-    for _ in range(_ROUNDS if selected else 0):
+    for number in range(_ROUNDS if selected else 0):
         running = _find(selected)
         if not running:
             break
 
-        has_killed = True
+        if announce and number == 0:
+            announce()
         for process in running:  # parents first: they must not react to the end of a child
             selected.add((process.pid, process.started))
             with suppress(OSError):
                 os.kill(process.pid, signal.SIGKILL)
         time.sleep(_PAUSE)  # noqa: TID251 - only its parent can wait for a process
-    return has_killed
 
 
 def _find(selected: set[object]) -> list[_Process]:

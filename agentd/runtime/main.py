@@ -138,7 +138,8 @@ def serve(wire: Wire) -> int:
         wire.send(BROKEN, encode(failure_of(error)))
         return 3
     if parent := frame[1].get("temporary"):
-        temporary_files.install(parent, os.environ[TOKEN_VARIABLE])
+        keeps_tmpdir = frame[1].get("keeps_tmpdir", False)
+        temporary_files.install(parent, os.environ[TOKEN_VARIABLE], keeps_tmpdir=keeps_tmpdir)
     console.capture.finish()
     wire.send(READY, encode(_ready_head(source, tasks)))
     origins.follow_threads()

@@ -170,18 +170,18 @@ class ManyCalls:
         self._kill(call.programs)
 
         if call.waits_for_threads:
-            known = len(call.programs)
             _wait_for_background_work(call, float("inf"))
-            self._kill(call.programs[known:])
+            self._kill(call.programs)
         self._end(call, outcome)
 
         if not _wait_for_background_work(call, GRACE):
             self._wire.send(INTERRUPTED, encode({"has_stuck_thread": True}))
 
-    def _kill(self, programs: list[object]) -> None:
+    def _kill(self, programs: set[object]) -> None:
         # Later calls may expect one of them, such as a browser that the first call has started.
-        if kill_programs(programs):
-            self._wire.send(INTERRUPTED, encode({"has_killed_programs": True}))
+        # The worker must know before a call fails for that reason.
+        head = encode({"has_killed_programs": True})
+        kill_programs(programs, announce=partial(self._wire.send, INTERRUPTED, head))
 
     def _kill_unless_ended(self, call: RunningCall) -> None:
         """Kill the programs of a coroutine that has not ended within its grace period."""
@@ -242,7 +242,7 @@ class ManyCalls:
         # Background tasks keep its context.
         call.task = None
         call.body = b""
-        call.programs = []
+        call.programs = set()
 
     def _interrupt(self, head: dict[str, Any]) -> None:
         """Report where a call is; cancel its coroutine, or raise an exception in its thread."""
@@ -264,7 +264,7 @@ class ManyCalls:
             elif call.thread:
                 place = stack_of(frame_of(call.thread))
                 self._report_interruption(call, place, is_thread=True)
-                programs = list(call.programs)  # without those that it starts to clean up
+                programs = call.programs_so_far()
                 raise_in(call.thread, type(call.error))
                 if programs:  # a thread that waits for one gets the exception only afterwards
                     _in_background(partial(self._kill, programs))

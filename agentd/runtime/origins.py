@@ -35,6 +35,9 @@ class Origin:
     def add_job(self, job: Future[Any]) -> None:
         """Note a job that the call has given to a pool."""
 
+    def add_pool_result(self, result: Any) -> None:
+        """Note a job that the call has given to a pool of `multiprocessing`."""
+
 
 class _Work(NamedTuple):
     """What a thread does at present."""
@@ -48,7 +51,7 @@ class _Work(NamedTuple):
 of_context: ContextVar[Origin | None] = ContextVar("flowctl_origin", default=None)
 """Set while a call runs; asyncio tasks keep it."""
 _is_in_pool: ContextVar[bool] = ContextVar("flowctl_is_in_pool", default=False)
-"""Set while a pool accepts a job: the threads and processes that it starts serve all calls."""
+"""Set while a pool starts or accepts a job: its threads and processes serve all calls."""
 
 
 def _present_work() -> _Work:
@@ -105,24 +108,55 @@ def follow_threads() -> None:
 
 
 def follow_process_pools() -> None:
-    """Note the jobs of `ProcessPoolExecutor` from now on."""
+    """From now on, assign the jobs of process pools to calls, but no pool or manager itself."""
 
     def follow(module: Any) -> None:
         module.ProcessPoolExecutor.submit = _noting_jobs(module.ProcessPoolExecutor.submit)
 
+    def follow_pools(module: Any) -> None:
+        module.Pool.__init__ = _for_all_calls(module.Pool.__init__)
+        # This thread replaces the processes that have ended.
+        module.Pool._handle_workers = staticmethod(_for_all_calls(module.Pool._handle_workers))
+        for kind in (module.ApplyResult, module.IMapIterator):
+            kind.__init__ = _noting_result(kind.__init__)
+
+    def follow_managers(module: Any) -> None:
+        module.BaseManager.start = _for_all_calls(module.BaseManager.start)
+
     after_import("concurrent.futures.process", follow)
+    after_import("multiprocessing.pool", follow_pools)
+    after_import("multiprocessing.managers", follow_managers)
 
 
-def _noting_jobs(submit: Callable[..., Any]) -> Callable[..., Any]:
-    @wraps(submit)
-    def submit_and_note(*args: Any, **kwargs: Any) -> Any:
-        owner = present_owner()
+def _for_all_calls(function: Callable[..., Any]) -> Callable[..., Any]:
+    @wraps(function)
+    def run_without_owner(*args: Any, **kwargs: Any) -> Any:
         token = _is_in_pool.set(True)
         try:
-            job = submit(*args, **kwargs)
+            return function(*args, **kwargs)
         finally:
             _is_in_pool.reset(token)
 
+    return run_without_owner
+
+
+def _noting_result(initialize: Callable[..., None]) -> Callable[..., None]:
+    @wraps(initialize)
+    def initialize_and_note(result: Any, *args: Any, **kwargs: Any) -> None:
+        initialize(result, *args, **kwargs)
+        if owner := present_owner():
+            owner.add_pool_result(result)
+
+    return initialize_and_note
+
+
+def _noting_jobs(submit: Callable[..., Any]) -> Callable[..., Any]:
+    submit = _for_all_calls(submit)
+
+    @wraps(submit)
+    def submit_and_note(*args: Any, **kwargs: Any) -> Any:
+        owner = present_owner()
+        job = submit(*args, **kwargs)
         if owner:
             owner.add_job(job)
         return job

@@ -9,6 +9,8 @@ from typing import NoReturn
 
 from . import system
 
+POSITION_OF_ENV = 10
+"""Among the arguments of `Popen`."""
 TOKEN_VARIABLE = "FLOWCTL_EXECUTOR"
 """Variable of every executor and its descendants; the value begins with the token of the worker."""
 

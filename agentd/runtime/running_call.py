@@ -33,6 +33,8 @@ class RunningCall(Origin):
     """Seconds that it may run by a limit that only this process knows."""
     waits_for_threads = False
     """Whether it must not end after that request while one of its threads or jobs runs."""
+    mark = ""
+    """What its programs get in their environment; empty until the next one starts."""
 
     def __init__(self, head: dict[str, Any], body: bytes, capture: Any) -> None:
         super().__init__(head["id"])
@@ -40,11 +42,17 @@ class RunningCall(Origin):
         self.body = body
         self.capture = capture
         self.started = time.perf_counter()
-        self.programs: list[object] = []
+        self.programs: set[object] = set()
         """The marks and the processes of what it has started: see `call_programs.py`."""
         self.jobs: set[Future[Any]] = set()
         """Its unfinished jobs in pools, such as those of `asyncio.to_thread`."""
         self._threads: set[weakref.ref[threading.Thread]] = set()
+        self._pool_results: set[weakref.ref[Any]] = set()
+
+    def programs_so_far(self) -> set[object]:
+        """Return `programs`; those that it starts later, as to clean up, get another mark."""
+        self.mark = ""
+        return self.programs.copy()
 
     def add_thread(self, thread: threading.Thread) -> None:
         """Note a thread that the call starts."""
@@ -56,11 +64,24 @@ class RunningCall(Origin):
         self.jobs.add(job)
         job.add_done_callback(self.jobs.discard)
 
+    def add_pool_result(self, result: Any) -> None:
+        """Note a job that the call has given to a pool of `multiprocessing`."""
+        self._pool_results.add(weakref.ref(result, self._pool_results.discard))
+
     def has_background_work(self) -> bool:
         """Return whether a thread or a job that it has started still runs."""
+        if any(_is_pending(result()) for result in self._pool_results.copy()):
+            return True
+
         # Not `is_alive`: it is False for a running thread after an exception in `join`.
         living = {id(thread) for thread in threading.enumerate()}
         return bool(self.jobs) or any(id(thread()) in living for thread in self._threads.copy())
+
+
+def _is_pending(result: Any) -> bool:
+    """Return whether a pool of `multiprocessing` still works on a result; `imap` has no `ready`."""
+    pool = getattr(result, "_pool", None)
+    return pool is not None and pool._state != "TERMINATE" and result._job in pool._cache
 
 
 current: ContextVar[RunningCall | None] = ContextVar("flowctl_call", default=None)

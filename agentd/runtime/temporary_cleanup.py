@@ -16,6 +16,7 @@ import stat
 import sys
 from bisect import bisect_left
 from contextlib import suppress
+from functools import cache
 
 KEPT = ".flowctl-kept"
 JOURNAL = ".flowctl-journal"
@@ -92,13 +93,39 @@ def _leftovers(folder: str) -> list[str]:
 
     created = [entry[1:] for entry in entries if entry.startswith(CREATED)]
     created += [os.path.join(folder, name) for name in os.listdir(folder) if name not in kept]
-    sent = sorted(entry[1:] for entry in entries if entry.startswith(SENT))
+    return _not_sent(created, [entry[1:] for entry in entries if entry.startswith(SENT)])
 
-    def is_sent(path: str) -> bool:
-        index = bisect_left(sent, path)
-        return index < len(sent) and sent[index].startswith(path)
 
-    return [path for path in created if not is_sent(path)]
+def _not_sent(paths: list[str], texts: list[str]) -> list[str]:
+    """Return the paths that no text begins with, and that are in no folder that a text names."""
+    real_folder = cache(os.path.realpath)
+
+    def resolve(path: str) -> str:
+        return os.path.join(real_folder(os.path.dirname(path)), os.path.basename(path))
+
+    sent = sorted(map(resolve, texts))
+
+    def texts_after(path: str) -> list[str]:
+        matching = sent[bisect_left(sent, path) : bisect_left(sent, path + chr(sys.maxunicode))]
+        return [text[len(path) :] for text in matching]
+
+    @cache
+    def is_folder_sent(folder: str) -> bool:
+        # The path of one file in a folder does not hand on the others.
+        is_named = any(map(_ends_path, texts_after(folder)))
+        return folder != "/" and (is_named or is_folder_sent(os.path.dirname(folder)))
+
+    return [
+        path
+        for path, real in zip(paths, map(resolve, paths))
+        if not (texts_after(real) or is_folder_sent(os.path.dirname(real)))
+    ]
+
+
+def _ends_path(rest: str) -> bool:
+    """Return whether the text after the path of a folder adds no name to that path."""
+    first = rest.lstrip("/.")[:1]
+    return not (first.isalnum() or first in ("_", "-"))
 
 
 def _read(folder: str, name: str) -> str:

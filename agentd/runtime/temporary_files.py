@@ -4,7 +4,8 @@ The record is on disk before the file is, and `temporary_cleanup.py` reads it af
 executor. It is in a private folder of the executor, and covers two kinds of files:
 
 - What `tempfile` creates stays in the usual place, and is written to a journal.
-- Programs and C libraries get the private folder as their TMPDIR.
+- Programs and C libraries get the private folder as their TMPDIR, unless the recipe sets that
+  variable or their command mentions it: then the task may look for their files in the usual place.
 
 `tempfile.gettempdir()` and `os.environ` do not change, and a name that Python code chooses itself
 is not recorded: other executors may share such a file, as a cache, a lock or the input of a step.
@@ -16,11 +17,12 @@ import os
 import re
 import sys
 from contextlib import suppress
-from functools import wraps
+from functools import cache, wraps
 from time import time  # noqa: TID251 - the times of files
 from typing import Any
 
 from .import_hooks import after_import
+from .process import POSITION_OF_ENV, lift
 from .temporary_cleanup import CREATED, JOURNAL, KEPT, SENT, folder_name
 
 _EVENTS = ("tempfile.mkstemp", "tempfile.mkdtemp")
@@ -52,7 +54,7 @@ class TemporaryFiles:
         self._is_in_call = False
         self._began_at = 0.0
 
-    def install(self, parent: str, token: str) -> None:
+    def install(self, parent: str, token: str, *, keeps_tmpdir: bool) -> None:
         """Create the folder; call it after the import and the start hooks, whose files stay."""
         import mmap
 
@@ -66,7 +68,8 @@ class TemporaryFiles:
             return
 
         self._follow_tempfile()
-        if usual_folder(os.environ) == parent:  # the import may have chosen another one
+        # The import may have chosen another folder.
+        if not keeps_tmpdir and usual_folder(os.environ) == parent:
             self._redirect_programs(parent)
 
     def begin_call(self, now: float) -> None:
@@ -96,15 +99,13 @@ class TemporaryFiles:
             return
 
         for parent in {os.path.dirname(self._path), _folder_of_tempfile()} - {""}:
-            for path in re.findall(re.escape(os.fsencode(parent)) + rb'/[^"\0\n]*', message):
+            for path in _paths_in(parent).findall(message):
                 if not self._write(SENT, os.fsdecode(path)):
                     self._give_up(OSError("its journal cannot be written"))
                     return
 
     def _open(self) -> None:
         import fcntl
-
-        from .process import lift
 
         for descriptor in {self._folder, self._journal} - {-1}:
             os.close(descriptor)
@@ -215,7 +216,10 @@ class TemporaryFiles:
             @wraps(start)
             def start_in_folder(program: Any, *arguments: Any, **options: Any) -> None:
                 variables = options.get("env")
-                if variables and variables.get("TMPDIR") == usual:
+                if "TMPDIR" in str(arguments[0] if arguments else options.get("args")):
+                    if variables is None and len(arguments) <= POSITION_OF_ENV:
+                        options["env"] = dict(os.environ)
+                elif variables and variables.get("TMPDIR") == usual:
                     options["env"] = {**variables, "TMPDIR": self._path}
                 start(program, *arguments, **options)
 
@@ -223,6 +227,34 @@ class TemporaryFiles:
 
         os.putenv("TMPDIR", self._path)
         after_import("subprocess", redirect)
+        _restore_tmpdir_in_system()
+
+
+def _restore_tmpdir_in_system() -> None:
+    """Give a command of `os.system` that mentions TMPDIR the value that the task sees."""
+    system = os.system
+
+    @wraps(system)
+    def run_with_usual_folder(command: Any) -> int:
+        if "TMPDIR" not in os.fsdecode(command):
+            return system(command)
+
+        import shlex
+
+        usual = os.environ.get("TMPDIR")
+        restore = "unset TMPDIR" if usual is None else f"export TMPDIR={shlex.quote(usual)}"
+        return system(f"{restore}; {os.fsdecode(command)}")
+
+    run_with_usual_folder.__module__ = "os"  # where pickle finds it
+    os.system = run_with_usual_folder
+
+
+@cache
+def _paths_in(folder: str) -> re.Pattern[bytes]:
+    """Return a pattern for the text from a path in a folder, also resolved, to the next path."""
+    spellings = sorted({folder, os.path.realpath(folder)}, key=len, reverse=True)
+    start = b"(?:%b)/" % b"|".join(re.escape(os.fsencode(name)) for name in spellings)
+    return re.compile(rb'%b(?:(?!(?:[ ,;:=\']|\\[nt])%b)[^"\0\n])*' % (start, start))
 
 
 def _folder_of_tempfile() -> str:

@@ -30,12 +30,19 @@ def exceeded_memory(agent: Agent, workers: Iterable[Worker]) -> Iterator[Finding
         return
 
     resources = agent.resources
+    by_task = _memory_by_task(workers)
+
+    # The level of the agent outlasts the calls that have caused it; the parts are current.
+    current = min(resources.memory_used, by_task.total() or resources.memory_used)
+    has_ended = current <= resources.offer.memory
+    usage = f"recently used {size(resources.memory_used)}" if has_ended else f"use {size(current)}"
+
     text = (
-        f"the executors of agent {agent.name} use {size(resources.memory_used)} of memory,"
+        f"the executors of agent {agent.name} {usage} of memory,"
         f" but it offers {size(resources.offer.memory)}, so it gets no further executors"
     )
-    largest = _memory_by_task(workers).most_common(_MOST_NAMED)
-    if largest:
+    largest = by_task.most_common(_MOST_NAMED)
+    if largest and not has_ended:
         text += ": " + ", ".join(f"{name} uses {size(used)}" for name, used in largest)
 
     remedy = "lower the concurrency, set `memory` or `resources.memory`, or add a host"

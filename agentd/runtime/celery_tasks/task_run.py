@@ -276,7 +276,7 @@ def _cancel_with_programs(thread: int) -> None:
     from ..call_programs import kill_programs  # only shared executors load it
 
     running = own_call()
-    programs = list(running.programs) if running else []
+    programs = running.programs_so_far() if running else set()
 
     raise_in(thread, CallCancelled)
     kill_programs(programs)

@@ -26,6 +26,7 @@ from agentd.worker.commit.commits import Commit
 from agentd.worker.commit.requests import request_of
 from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallbacks, MakeOutcome
 from agentd.worker.executors.outcomes import cut_short, from_cancellation
+from agentd.worker.executors.many_calls import ConcurrentExecutor
 from agentd.worker.executors.pool import START_LIMIT, Pool
 from agentd.worker.executors.process import ExecutorProcess, Phase
 from agentd.worker.intake.pace import (
@@ -44,6 +45,7 @@ log = logging.getLogger(__name__)
 
 _LOADING = frozenset({Kind.READY, Kind.BROKEN, Kind.LOADED, Kind.FORKED})
 """The frames that report whether the code was loaded, or an executor was forked."""
+_FAILED = Kind.FAILED
 _REQUEST = Kind.REQUEST
 _is_awaited = attrgetter("call.is_awaited")
 _sends = attrgetter("finished.outgoing")
@@ -252,6 +254,8 @@ class ExecutorManager:
                 self._on_loaded(executor, frame)
             elif frame.kind is _REQUEST:
                 self._on_request(executor, frame.head)
+            elif frame.kind is _FAILED and self._repeat_bystander(executor, frame):
+                pass
             elif ended_call := executor.handle_frame(frame):
                 self.pace.observe(ended_call[1].duration)
                 ended.append(ended_call)
@@ -263,6 +267,20 @@ class ExecutorManager:
             self.recent.add([outcome.duration for _, outcome in ended], now)
             if not self._ended.add(ended, now) or not executor.calls:
                 self._report_ended(now)
+
+    def _repeat_bystander(self, executor: Executor, frame: Frame) -> bool:
+        """Run a failed call again if the interruption of another may be the cause."""
+        if not isinstance(executor, ConcurrentExecutor):
+            return False
+
+        call = executor.withdraw_bystander(frame)
+        if call is None:
+            return False
+
+        self.pool.suspects.add(call)
+        self.pool.stop_if_idle(executor)
+        self._adjust_pool()
+        return True
 
     def _on_request(self, executor: Executor, head: dict[str, Any]) -> None:
         def answer(response: dict[str, object]) -> None:

@@ -67,7 +67,7 @@ class ConcurrentExecutor:
         """Set while it is silent after an interruption: code in C keeps the interpreter."""
         self._behind: list[ActiveCall] = []
         """Other attempts of calls that run here: frames could not distinguish them."""
-        self._has_stuck_calls = self._is_oversized = False
+        self._has_stuck_calls = self._is_oversized = self._has_killed_programs = False
 
     def with_process(self, process: ExecutorProcess) -> ConcurrentExecutor:
         """Return an executor of the same kind for another process."""
@@ -121,6 +121,21 @@ class ConcurrentExecutor:
             self.flush()
         return None
 
+    def withdraw_bystander(self, frame: Frame) -> ActiveCall | None:
+        """Remove and return the call of a FAILED frame if it may have needed a killed program."""
+        call_id = str(frame.head.get("id"))
+        call = self._calls.get(call_id) if self._has_killed_programs else None
+        if call is None or call.starts_once or call_id in self._interruptions:
+            return None
+
+        log.warning("call %s is repeated: it failed after programs were killed", call_id)
+        call.collected = with_discarded(call.collected, frame)
+        self._kill_at = inf
+        del self._calls[call_id]
+        self._stop_timing(call)
+        self._return_behind()
+        return call
+
     def _handle_other_frame(self, frame: Frame) -> None:
         process = self.process
         if frame.kind is Kind.OUTPUT:
@@ -135,6 +150,7 @@ class ConcurrentExecutor:
         elif frame.head.get("has_stuck_thread"):
             self._retire("a thread did not end after its call, or the wait for it, was cancelled")
         elif frame.head.get("has_killed_programs"):
+            self._has_killed_programs = True
             self._retire("the programs of an interrupted call were killed")
 
     def _retire(self, reason: str) -> None:

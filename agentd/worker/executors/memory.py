@@ -64,7 +64,7 @@ class MemoryMonitor:
         self._begin(call)
         started = time.thread_time()
         counted = self._group.used_bytes() if self._group else None
-        self._used = tree_usage(self._process.pid, self.limit) if counted is None else counted
+        self._used = tree_usage(self._process.pid, self.limit, now) if counted is None else counted
         pause = max(
             (self.limit - self._used) / _MAX_FILL_RATE, (time.thread_time() - started) / _CPU_SHARE
         )

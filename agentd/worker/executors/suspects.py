@@ -36,6 +36,13 @@ class Suspects:
             call.reset()
         self.groups += (list(calls[first::GROUPS]) for first in range(min(GROUPS, len(calls))))
 
+    def add(self, call: ActiveCall) -> None:
+        """Add a call that must run again; it shares an executor with those that still wait."""
+        call.reset()
+        if not self.groups:
+            self.groups.append([])
+        self.groups[-1].append(call)
+
     def remember(self, call: ActiveCall) -> None:
         """Note that a call died alone."""
         self._guilty[call.message.id] = None

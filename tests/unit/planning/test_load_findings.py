@@ -48,6 +48,19 @@ def test_exceeded_memory_is_a_problem_with_the_tasks_that_use_most() -> None:
     assert not list(exceeded_memory(using_memory(6 * GIB, status=AgentStatus.LOST), workers))
 
 
+def test_exceeded_memory_does_not_contradict_the_tasks_after_large_calls_have_ended() -> None:
+    def text_with(current: int) -> str:
+        workers = [fleets.worker("tasks.deploy1", memory=current)]
+        (finding,) = exceeded_memory(using_memory(8 * GIB), workers)
+        return finding.text
+
+    assert text_with(GIB) == (
+        "the executors of agent h1 recently used 8 GiB of memory, but it offers 4 GiB,"
+        " so it gets no further executors"
+    )
+    assert "h1 use 5 GiB of memory" in text_with(5 * GIB)
+
+
 def test_exceeded_memory_has_an_alert() -> None:
     (rule,) = (rule for rule in DEFAULTS if rule.name == "host-memory-exceeded")
     value = agent_readings([using_memory(6 * GIB)], fleets.START)["agent", "", "h1", rule.metric]

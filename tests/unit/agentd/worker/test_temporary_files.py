@@ -132,7 +132,9 @@ def test_only_the_files_of_the_killed_call_are_deleted(
 
 
 @pytest.mark.slow
-def test_tmpdir_of_the_recipe_is_used_and_keeps_its_value(parent: Path, start: Start) -> None:
+def test_tmpdir_of_the_recipe_is_the_same_for_the_task_and_its_programs(
+    parent: Path, start: Start
+) -> None:
     (chosen := parent / "chosen").mkdir()
     stand = start(1, HELPERS, env={"TMPDIR": str(chosen)})
     assert value_of(stand, "[tempfile.gettempdir(), os.environ['TMPDIR']]") == [str(chosen)] * 2
@@ -140,15 +142,46 @@ def test_tmpdir_of_the_recipe_is_used_and_keeps_its_value(parent: Path, start: S
     killed = kill_call(stand, "kill")
 
     assert all(Path(path).is_relative_to(chosen) for path in killed[1:])
-    assert existing(killed) == []
+    assert existing(killed[:-2]) == []
+    assert [Path(by_program).parent for by_program in killed[-2:]] == [chosen] * 2
 
 
 @pytest.mark.slow
-def test_files_that_a_stream_has_handed_on_stay(parent: Path, start: Start) -> None:
-    stream = """
+def test_command_that_mentions_tmpdir_gets_that_of_the_task(parent: Path, start: Start) -> None:
+    stand = start(1, HELPERS)
+    orders = [
+        """subprocess.call('touch "$TMPDIR/shell"', shell=True)""",
+        """subprocess.call(args=['sh', '-c', 'touch $TMPDIR/copy'], env=dict(os.environ))""",
+        """os.system('touch "$TMPDIR/system"')""",
+    ]
+
+    assert value_of(stand, f"[{', '.join(orders)}]") == [0, 0, 0]
+
+    assert {"shell", "copy", "system"} < {path.name for path in parent.iterdir()}
+    assert Path(value_of(stand, "by_program()")).parent != parent
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "handing_on",
+    [
+        "yield (sent := make())",
+        "yield ' '.join(sent := make())",
+        "yield list(map(os.path.realpath, sent := make()))",
+        "top = tempfile.mkdtemp(); sent = [tempfile.mkstemp(dir=top)[1]]; yield {'folder': top}",
+        "top = tempfile.mkdtemp(); sent = [tempfile.mkstemp(dir=top)[1]]; yield top + '/*'",
+    ],
+)
+def test_files_that_a_stream_has_handed_on_stay(
+    parent: Path, start: Start, monkeypatch: pytest.MonkeyPatch, handing_on: str
+) -> None:
+    (parent / "real").mkdir()
+    (parent / "link").symlink_to("real")
+    monkeypatch.setenv("TMPDIR", str(parent / "link"))
+    stream = f"""
 def later():
     working = make()
-    yield (sent := make())
+    {handing_on}
     report(os.environ["REPORT"], [working, sent])
     os._exit(1)
 """
@@ -217,10 +250,11 @@ def test_folder_is_created_again_after_a_cleaner_has_removed_it(parent: Path, st
 @pytest.mark.slow
 @pytest.mark.parametrize("length", [55, 56, 75])
 def test_programs_can_bind_sockets_wherever_the_tmpdir_allows_it(
-    parent: Path, start: Start, length: int
+    parent: Path, start: Start, monkeypatch: pytest.MonkeyPatch, length: int
 ) -> None:
     (chosen := Path(f"{parent}/".ljust(length, "x"))).mkdir()
-    stand = start(1, HELPERS, env={"TMPDIR": str(chosen)})
+    monkeypatch.setenv("TMPDIR", str(chosen))
+    stand = start(1, HELPERS)
     listen = "from multiprocessing.connection import Listener; print(Listener().address)"
 
     address = value_of(
