@@ -21,7 +21,7 @@ from flowctl.output.render.cluster.retention import collection_table
 from flowctl.recipe.syntax.times import seconds
 from flowctl.services.control import Control
 from flowctl.services.maintenance import host_cleaning
-from flowctl.services.maintenance.host_cleaning import LEAST_AGES
+from flowctl.services.maintenance.host_cleaning import CACHES, LEAST_AGES
 from flowctl.services.object_names import scope
 from flowctl.services.records import call_changes, retention
 
@@ -103,7 +103,7 @@ def gc(
                 session, control, kind, older_than, is_requested=bool(kinds), is_dry_run=dry_run
             )
         show_table(collection_table(rows, control.clock.now(), is_done=not dry_run), session.flags)
-        if not dry_run:
+        if ages and not dry_run:
             _release_space(session, control)
 
 
@@ -114,7 +114,7 @@ def _release_space(session: Session, control: Control) -> None:
         print_message(session.flags, f"{error.message}; {error.remedy}")
     else:
         if released >= _NOTABLE:
-            print_message(session.flags, f"{size(released)} returned to the disk")
+            print_message(session.flags, f"database: {size(released)} returned to the disk")
 
 
 def _confirm(
@@ -167,10 +167,9 @@ def _clean_hosts(
         print_message(session.flags, f"{first_of(unused.silent)} did not report unused {kind}")
     for error in unused.errors:
         print_message(session.flags, f"warning: cannot remove unused {kind} on {error}")
-    if unused.size >= _NOTABLE:
-        outcome = "can be freed" if is_dry_run else "freed"
-        print_message(session.flags, f"{kind}: {size(unused.size)} {outcome} on the hosts")
-    return [Collected(kind=kind, older_than=age, who=control.who, count=unused.count)]
+
+    freed = unused.size if kind == CACHES else None
+    return [Collected(kind=kind, older_than=age, who=control.who, count=unused.count, size=freed)]
 
 
 def _age(setting: str) -> tuple[str, float]:

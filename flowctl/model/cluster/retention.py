@@ -38,6 +38,8 @@ class Collected(Struct, frozen=True, kw_only=True):
     who: str
     """The user who set the retention."""
     count: int
+    size: int | None = None
+    """Bytes that the removal frees; known only for caches."""
 
 
 class DeadLetterSockets(Struct, frozen=True, kw_only=True):

@@ -67,7 +67,7 @@ def agent(
             raise PermissionError("not yours")
         if is_removal:
             folders.clear()
-        return {"venvs/old": 3 << 20}
+        return {"venvs/old": 320 << 10}
 
     beat(control, name)
     logs = control.settings.paths.logs / name
@@ -142,14 +142,17 @@ def test_gc_removes_the_caches_of_all_agents_that_can(control: Control) -> None:
         agent(control, "h3", ["broken"], []),
     ):
         listed = flowctl.ok("gc", "caches", "--dry-run", "-o", "json")
+        table = flowctl.ok("gc", "caches", "--dry-run").out
         assert first == second == ["venvs/old"]
         removed = flowctl.ok("gc", "caches", "-o", "json")
         assert first == second == []
 
     for result in (listed, removed):  # the agents share one cache
-        assert [(row["kind"], row["count"]) for row in result.json["items"]] == [(CACHES, 1)]
+        (row,) = result.json["items"]
+        assert (row["kind"], row["count"], row["size"]) == (CACHES, 1, 320 << 10)
+        assert row["older_than"] == 1.0
+        assert "@" in row["who"]
         assert "earlier did not report unused caches" in result.err
         assert "cannot remove unused caches on h3: not yours" in result.err
-    assert "3 MiB can be freed" in listed.err
-    assert "3 MiB freed" in removed.err
+    assert " ".join(table.split()).endswith("caches all unused all agents 1 320 KiB")
     assert "caches belong to no network" in flowctl("gc", "caches", "-n", "shop").err

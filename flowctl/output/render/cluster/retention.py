@@ -5,20 +5,35 @@ from __future__ import annotations
 from collections.abc import Iterable
 from datetime import datetime
 
-from flowctl.base.text.formatting import duration, size
-from flowctl.model.cluster.retention import Collected
+from flowctl.base.text.formatting import NOTHING, duration, size
+from flowctl.model.cluster.retention import AGES, Collected
 from flowctl.model.cluster.stored_values import StoreUsage
 from flowctl.output.render.basics.table import Field, Table, build
 
+
+def _age_text(row: Collected) -> str:
+    """Return the age of records; for images and caches, the time without use."""
+    if row.kind in AGES:
+        return duration(row.older_than)
+    return f"{duration(row.older_than)} unused" if row.older_than > 1 else "all unused"
+
+
+def _who_text(row: Collected) -> str:
+    return (row.who or "the scheduler") if row.kind in AGES else "all agents"
+
+
 _KIND = Field("kind")
-_AGE = Field("older_than", show=lambda value, _now: duration(value))
-_WHO = Field("who", show=lambda value, _now: str(value) or "the scheduler")
+_AGE = Field("older_than", text=_age_text)
+_WHO = Field("who", text=_who_text)
+_SIZE = Field(
+    "size", show=lambda value, _now: NOTHING if value is None else size(value), right=True
+)
 
 
 def collection_table(values: Iterable[Collected], now: datetime, *, is_done: bool) -> Table:
     """Return the number of removed records by kind, or of those to remove."""
     count = Field("count", right=True, title="REMOVED" if is_done else "TO REMOVE")
-    fields = (_KIND, _AGE, _WHO, count)
+    fields = (_KIND, _AGE, _WHO, count, _SIZE)
     return build("records", fields, values, now, name=lambda row: str(row.kind))
 
 
