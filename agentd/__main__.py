@@ -161,6 +161,7 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
         extensions=extensions.current,
         set_requests=log_server.set_requests,
     )
+    state_sync.on_assignments = cache.follow_processors
     daemon = Daemon(
         machine,
         worker_processes,

@@ -45,6 +45,7 @@ from flowctl.errors import (
 )
 from flowctl.model.cluster.extensions import HostExtension
 from flowctl.model.cluster.fleet import AGENT_LEVEL, Agent, CallReport, Resources
+from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.reports import AgentBeat, WorkerBeat
 from flowctl.model.cluster.requests import FOR_AGENTS, Request, RequestKind
 from flowctl.model.states import AgentStatus, Desired
@@ -76,6 +77,9 @@ Update = ReportAgent | ReportWorker | ReportDeployment | FinishDeployment | Dele
 
 class StateSync(threading.Thread):
     """Writes updates to the state database and reads the assignments."""
+
+    on_assignments: Callable[[Control, Sequence[Assignment]], None] | None = None
+    """Called in this thread after each read, before the main thread gets the assignments."""
 
     def __init__(
         self,
@@ -305,6 +309,8 @@ class StateSync(threading.Thread):
         backups = control.store.requests.open([RequestKind.RECEIVED_MESSAGES], control.clock.now())
         self._requested = _requested_status(control, self._description.name)
         self._set_requests(control.store.requests.open(FOR_AGENTS, control.clock.now()))
+        if self.on_assignments:
+            self.on_assignments(control, assignments)
         self._revision = revision
         self._assignments_read_at = now
         self._outage = ""

@@ -82,6 +82,10 @@ class DeploymentClaims(msgspec.Struct):
     """By key."""
     versions: list[str] = []
     """The keys of the environments of its previous and its current version."""
+    processor: str = ""
+    """The ID of its processor."""
+    removed_at: float = 0.0
+    """When the deployment was removed, as a timestamp; 0 while it exists."""
 
 
 class AgentClaims(msgspec.Struct):

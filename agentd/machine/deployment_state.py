@@ -84,6 +84,8 @@ class WorkerProcess:
     """Whether it was started for a deleted processor of the same name."""
     is_superseded: bool = False
     """Whether it is to be replaced although its version is the desired one, as after an upgrade."""
+    has_lost_environment: bool = False
+    """Whether it is superseded because its environment was deleted from the cache."""
 
 
 @dataclass(slots=True)
@@ -413,7 +415,7 @@ def record_deletion(state: DeploymentState, environment: BuiltEnvironment) -> No
 
     worker = state.worker
     if worker and worker.environment and (is_canary or worker.environment.key == environment.key):
-        worker.is_superseded = True
+        worker.is_superseded = worker.has_lost_environment = True
 
 
 def reset_failures(state: DeploymentState) -> None:

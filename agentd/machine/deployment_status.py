@@ -58,6 +58,9 @@ def _describe_outdated(
     if state.error:
         return DeploymentStatus.ERROR, truncate("the previous version keeps running", state.error)
     reason = "its next version is being built" if state.building else _stop_delay_reason(worker)
+    if worker.has_lost_environment:
+        progress = "it is being built again" if state.building else reason
+        reason = "; ".join(filter(None, ("its environment was deleted from the cache", progress)))
     return DeploymentStatus.UPDATING, reason
 
 

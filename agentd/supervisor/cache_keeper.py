@@ -7,8 +7,9 @@ import logging
 import re
 import shutil
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from math import inf
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -24,6 +25,9 @@ from flowctl.base.system.polling import poll
 from flowctl.base.text.formatting import plural, size
 from flowctl.errors import FlowError
 from flowctl.model.cluster.placement import Assignment
+
+if TYPE_CHECKING:
+    from flowctl.services.control import Control
 
 _log = logging.getLogger(__name__)
 INTERVAL = 5.0
@@ -96,6 +100,13 @@ class CacheKeeper:
         """Return the ids of the images unused for `age` seconds; `is_removal` removes them."""
         return self._cleaning().remove_images(age, is_dry_run=not is_removal)
 
+    def follow_processors(self, control: Control, assignments: Sequence[Assignment]) -> None:
+        """Read which processors have left this host for good; call it before the machine knows."""
+        assigned = {assignment.processor.id for assignment in assignments}
+        absent = self._claims.processors() - assigned
+        unplaced = control.store.fleet.unplaced_processors(sorted(absent)) if absent else set()
+        self._claims.departed = absent - unplaced
+
     def check(self) -> None:
         """Report deleted environments, and remove what has expired or takes needed space."""
         self._try(self._check_space)
@@ -160,7 +171,8 @@ class CacheKeeper:
 
         with self._lock:
             if self._machine.has_assignments:
-                self._claims.update(self._machine.deployments.copy(), self._clock.monotonic())
+                states = self._machine.deployments.copy()
+                self._claims.update(states, self._clock.monotonic(), self._clock.now().timestamp())
             for deleted in self._claims.deleted(self._machine.deployments.copy()):
                 _log.warning("the environment of %s was deleted; it is built again", deleted.key)
                 self._report(deleted)

@@ -2,17 +2,17 @@
 
 A deployment needs those of its current version, of its previous version and of its canary. It
 needs any other one until the last executor that may have loaded it has ended: a call can outlast
-many releases.
+many releases. The claims of a removed deployment stay while its processor runs on no other host, as
+after a stop, for at most a week.
 """
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from pathlib import Path
 
-from agentd.host.cache_use import AgentClaims, Claim, DeploymentClaims
+from agentd.host import cache_inodes
+from agentd.host.cache_use import KEEP_UNUSED, AgentClaims, Claim, DeploymentClaims
 from agentd.machine.deployment_state import DeploymentState
 from agentd.machine.inputs import BuiltEnvironment, EnvironmentDeleted, Key
 from flowctl.model.cluster.placement import Assignment
@@ -30,10 +30,16 @@ class EnvironmentClaims:
         self._built: dict[tuple[str, str], float] = {}
         """When environments were built that the machine may not have yet, by deployment and key."""
         self._complete_since: float | None = None
+        self.departed: set[str] = set()
+        """The IDs of claiming processors that were deleted, or run only on other hosts."""
 
     def keys(self) -> set[str]:
         """Return the keys of all claimed environments."""
         return {key for claims in self.claims.deployments.values() for key in claims.environments}
+
+    def processors(self) -> set[str]:
+        """Return the IDs of the processors with claims; any thread may call this."""
+        return {claims.processor for claims in self.claims.deployments.copy().values()}
 
     def add(
         self,
@@ -45,6 +51,7 @@ class EnvironmentClaims:
         """Claim an environment that was just built."""
         key = Key(assignment.deployment.network, assignment.deployment.name)
         claims = self.claims.deployments.setdefault(str(key), DeploymentClaims())
+        claims.processor = assignment.processor.id
         is_new = environment.key not in claims.environments
 
         claims.environments[environment.key] = Claim(
@@ -54,7 +61,7 @@ class EnvironmentClaims:
         )
         self._built[str(key), environment.key] = now
 
-    def update(self, states: Mapping[Key, DeploymentState], now: float) -> None:
+    def update(self, states: Mapping[Key, DeploymentState], now: float, timestamp: float) -> None:
         """Give up what is no longer needed; call it once the assignments have been read."""
         if self._complete_since is None:
             self._complete_since = now
@@ -66,7 +73,11 @@ class EnvironmentClaims:
         if now - self._complete_since >= _HANDOVER:
             present = set(map(str, states)) | {deployment for deployment, _ in self._built}
             for deployment in self.claims.deployments.keys() - present:
-                del self.claims.deployments[deployment]
+                claims = self.claims.deployments[deployment]
+                claims.removed_at = claims.removed_at or timestamp
+                has_departed = not claims.processor or claims.processor in self.departed
+                if has_departed or timestamp - claims.removed_at > KEEP_UNUSED:
+                    del self.claims.deployments[deployment]
 
     def deleted(self, states: Mapping[Key, DeploymentState]) -> Iterator[EnvironmentDeleted]:
         """Yield the environments of current versions and canaries whose folders were deleted.
@@ -81,12 +92,16 @@ class EnvironmentClaims:
             for environment in _desired(state) if is_built else ():
                 claim = claims.environments.get(environment.key)
                 folders = claim.folders if claim else {}
-                inodes |= {path: self._inode(path) for path in folders.keys() - inodes.keys()}
+                for path in folders.keys() - inodes.keys():
+                    inodes[path] = cache_inodes.of_folder(self._cache, path)
                 if any(not inode or inodes[path] != inode for path, inode in folders.items()):
                     yield EnvironmentDeleted(key, environment)
 
     def _follow(self, deployment: str, state: DeploymentState) -> None:
         claims = self.claims.deployments.setdefault(deployment, DeploymentClaims())
+        claims.removed_at = 0.0
+        if state.assignment:
+            claims.processor = state.assignment.processor.id
         worker = state.worker
 
         # A recovered worker is registered with its first environment, which it may have left.
@@ -109,18 +124,8 @@ class EnvironmentClaims:
 
     def _folders(self, environment: BuiltEnvironment) -> dict[str, int]:
         """Return the inodes of the folders of the cache that an environment has files in."""
-        folders = set()
-        for path in map(Path, (environment.python, environment.packages, *environment.paths)):
-            for cache in (self._cache, self._cache.resolve()):
-                if path.is_relative_to(cache):
-                    folders.add("/".join(path.relative_to(cache).parts[:2]))
-        return {folder: self._inode(folder) for folder in sorted(folders)}
-
-    def _inode(self, folder: str) -> int:
-        """Return the inode of a folder of the cache; 0 if it is missing."""
-        with suppress(FileNotFoundError):
-            return os.stat(f"{self._cache}/{folder}").st_ino  # noqa: PTH116
-        return 0
+        paths = (environment.python, environment.packages, *environment.paths)
+        return cache_inodes.of_paths(self._cache, paths)
 
 
 def _desired(state: DeploymentState) -> list[BuiltEnvironment]:

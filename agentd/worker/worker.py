@@ -33,6 +33,7 @@ from agentd.worker.commit.long_calls import (
 )
 from agentd.worker.commit.requests import CallRequest
 from agentd.worker.commit.work_queue import Lingering
+from agentd.worker.environment_watch import EnvironmentWatch
 from agentd.worker.executors import executor_setup
 from agentd.worker.executors.batch_manager import BatchManager
 from agentd.worker.executors.commands import Commands
@@ -82,6 +83,7 @@ class Worker:
     def __init__(self, control: Control, identity: Identity) -> None:
         self._clock = control.clock
         self._identity = identity
+        self._environment = EnvironmentWatch(identity)
         self._selector = selectors.DefaultSelector()
         self._wakeup = Wakeup(self._selector, identity.wakeup_pipe, self._on_agent_change)
         self._inbox = Inbox(self._wakeup.ring, self._after_other_thread)
@@ -364,6 +366,8 @@ class Worker:
         self._reporter.set_environment(new)
         is_outdated = (new.python, new.paths) != (old.python, old.paths)
         is_outdated |= self._reporter.executor_generation != assignment.processor.generation
+        if is_outdated:
+            self._environment = EnvironmentWatch(new)
         return is_outdated or bool(self._triage.unloaded)
 
     def _cancel(self, ended: Sequence[str], position: int, is_all: bool) -> None:
@@ -531,6 +535,9 @@ class Worker:
     # Callbacks of the executor manager
 
     def _on_ended(self, ended: Sequence[EndedCall]) -> None:
+        self._environment.review(ended, self._clock.monotonic())
+        if self._environment.is_deleted:
+            self._set_prefetch()
         self._value_transfers.pass_on(ended, self._commit)
 
     def _commit(self, ended: Sequence[EndedCall]) -> None:
@@ -598,6 +605,8 @@ class Worker:
         elif self._partitions.is_connected:  # a new lane needs the broker
             self._triage.lanes_due = inf
             self._consume()
+        if self._environment.is_overdue(now):
+            self.shutdown.begin()
         if self.shutdown.has_begun and not self._stable.has_batches:
             self._sides.stop()
             self._committer.queue_watch.is_off = True
@@ -657,6 +666,7 @@ class Worker:
         assignment = self._assignment
         is_closed = assignment is None or assignment.processor.closed or is_paused(assignment)
         is_unable = self.shutdown.has_begun or bool(self._reporter.reason)
+        is_unable = is_unable or self._environment.is_deleted
         accepts = not (self._handover.check() or is_closed or is_unable)
 
         most = self._idle_timer.max_prefetch(assignment)

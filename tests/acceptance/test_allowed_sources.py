@@ -17,11 +17,12 @@ from tests.support.needs import SERVERS, need_program
 CODE = "def total(n): return n + 1\n"
 
 
-def repository(folder: Path, code: str) -> Path:
-    """Commit one module."""
+def repository(folder: Path, code: str, **others: str) -> Path:
+    """Commit the module `work`, and others by their names."""
     need_program("git", SERVERS)
     folder.mkdir(parents=True)
-    (folder / "work.py").write_text(code)
+    for name, text in {"work": code, **others}.items():
+        (folder / f"{name}.py").write_text(text)
     env = dict(os.environ, GIT_CONFIG_GLOBAL="/dev/null", GIT_CONFIG_NOSYSTEM="1")
     who = ["-c", "user.name=a", "-c", "user.email=a@example.org"]
     for words in (["init", "-q", "-b", "main"], ["add", "-A"], ["commit", "-q", "-m", "first"]):

@@ -284,6 +284,8 @@ def _route(
     )
     if delay is None or outcome.is_final or outcome.failure.type == DIVERGED:
         return _route_failure(route, message, outcome, received_at)
+    if outcome.failure.type == "interrupted":  # no fault of the call, so it uses no retry
+        message = structs.replace(message, polls=message.polls + 1)
     has_polled = is_poll(message, outcome.classes, outcome.retry_after)
     route_again = _route_poll if has_polled else _route_retry
     return route_again(route, message, outcome, received_at, delay)

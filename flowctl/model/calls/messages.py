@@ -239,8 +239,8 @@ class Message(Value, frozen=True, kw_only=True):
     polls: int = 0
     """The attempts that do not count towards `retry`.
 
-    These are the attempts before the last final failure, and, in a composition with a deadline,
-    the attempts up to the last poll.
+    These are the attempts before the last final failure, the interrupted ones, and, in a
+    composition with a deadline, the attempts up to the last poll.
     """
     hops: int = 0
     """The number of plugs on the way to this message; a limit ends endless cycles."""

@@ -19,6 +19,7 @@ from flowctl.model.networks.flow import AgentSpec, Processor, SocketSpec
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.states import (
     ALIVE,
+    HALTED,
     AgentStatus,
     DeploymentStatus,
     Desired,
@@ -288,6 +289,23 @@ class Fleets(Repository):
             InvalidInput: several networks have one.
         """
         return find(self.database, Deployment, DeploymentRow, "deployment", name, network)
+
+    @snapshot
+    def unplaced_processors(self, ids: Sequence[str]) -> set[str]:
+        """Return those of these IDs whose processors exist, and are to run on no host."""
+        identifying = [ProcessorRow.id, ProcessorRow.network, ProcessorRow.name]
+        placing = [DeploymentRow.network, DeploymentRow.processor, DeploymentRow.requested_status]
+        unplaced: set[str] = set()
+        for chunk in chunks(ids):
+            rows = select(self.database, identifying, ProcessorRow.id.in_(chunk))
+            is_named = DeploymentRow.processor.in_([name for _, _, name in rows])
+            deployments = select(self.database, placing, is_named) if rows else []
+
+            placed = {
+                (network, name) for network, name, state in deployments if state not in HALTED
+            }
+            unplaced |= {id_ for id_, network, name in rows if (network, name) not in placed}
+        return unplaced
 
     @reading
     def workers(self, network: str = "", processor: str = "", agent: str = "") -> list[Worker]:

@@ -26,9 +26,11 @@ from flowctl.errors import BuildFailed
 from flowctl.model.cluster.findings import Severity
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.flow import DeploymentSpec
 from flowctl.model.states import WorkerStatus
 from flowctl.planning import findings
-from tests.support import fleets
+from flowctl.services.control import Control
+from tests.support import fleets, stores
 from tests.support.agent_transcript import Playbook, make_assignment
 from tests.unit.agentd.test_canaries import KEY, PARSE, side
 
@@ -79,7 +81,8 @@ def build_folder(
 class Agent:
     """The machine and the keeper of an agent, with one deployment."""
 
-    def __init__(self, settings: Settings, name: str = "h1") -> None:
+    def __init__(self, settings: Settings, name: str = "h1", processor_id: str = "") -> None:
+        self.processor_id = processor_id
         self.play = Playbook(name)
         self.clock = Ahead()
         self.deleted: list[EnvironmentDeleted] = []
@@ -88,6 +91,8 @@ class Agent:
     def release(self, generation: int, *pids: int, **spec: Any) -> None:
         """Run a new version; `pids` are the executors afterwards, old ones included."""
         assignment = make_assignment(generation=generation, **spec)
+        processor = replace(assignment.processor, id=self.processor_id or assignment.processor.id)
+        assignment = replace(assignment, processor=processor)
         self.play.lists(assignment)
         self.play.builds(PARSE, self.keeper.build(assignment))
         if not self.play.machine.deployments[KEY].running_version:
@@ -169,7 +174,7 @@ def test_claims_hold_for_other_agents_and_across_a_restart(settings: Settings, c
 
 
 def test_a_draining_worker_keeps_its_environment_until_it_ends(
-    settings: Settings, cache: Path
+    settings: Settings, cache: Path, control: Control
 ) -> None:
     agent = Agent(settings)
     agent.release(1, 10)
@@ -179,8 +184,51 @@ def test_a_draining_worker_keeps_its_environment_until_it_ends(
     assert present(cache) == [1, 2]
 
     agent.play.exits(PARSE, 0)
+    agent.keeper.follow_processors(control, ())
     agent.collect()
     assert present(cache) == []
+
+
+@pytest.mark.parametrize("ending", ["week", "deletion", "other host"])
+def test_the_versions_of_a_stopped_processor_stay(
+    settings: Settings, cache: Path, control: Control, ending: str
+) -> None:
+    store = control.store
+    stores.apply(store, stores.shop())
+    stores.apply(store, stores.shop(name="other"))
+    stores.beat(store, "h2")
+
+    def place(network: str) -> None:
+        pinned = DeploymentSpec(name="parse.deploy9", processor="parse", agent="h2", concurrency=1)
+        stores.apply(store, stores.shop(name=network, deployments=(pinned,)))
+
+    def collect(agent: Agent) -> list[int]:
+        agent.keeper.follow_processors(control, ())
+        agent.play.lists()
+        agent.check()
+        agent.collect()
+        return present(cache)
+
+    place("other")
+    agent = Agent(settings, processor_id=store.flows.processor("parse", "shop").id)
+    for generation in (1, 2, 3):
+        agent.release(generation, 10 * generation)
+    agent.play.lists()
+    agent.play.exits(PARSE, 0)
+    assert collect(agent) == [2, 3]
+
+    restarted = Agent(settings)
+    assert collect(restarted) == [2, 3]
+
+    if ending == "week":
+        restarted.clock.seconds += cache_use.KEEP_UNUSED + HOUR
+        collect(restarted)
+        assert cache_use.read_claims(next(cache.glob("claims/*.json"))).deployments == {}
+    elif ending == "deletion":
+        stores.apply(store, stores.shop(processors=(), plugs=()))
+    else:
+        place("shop")
+    assert collect(restarted) == []
 
 
 def test_a_canary_stays_until_its_executors_have_ended(settings: Settings, cache: Path) -> None:
@@ -230,6 +278,7 @@ def test_a_worker_is_replaced_after_its_deleted_environment_is_built_again(
     agent.check()
     (deleted,) = agent.deleted
     assert f"build {PARSE} v1.0" in agent.play.receives(deleted)
+    assert agent.play.reasons[PARSE].startswith("its environment was deleted from the cache")
     assert f"drain {PARSE}" in agent.play.builds(PARSE, agent.keeper.build(make_assignment()))
     agent.play.exits(PARSE, 0)
     agent.play.spawns(PARSE)
