@@ -23,7 +23,7 @@ def work(paths):
 
     if starts == 1:
         shutil.rmtree(cache + "/checkouts")
-    import lazy
+    __import__(Path(ledger).name)
 
     if starts == 2:
         raise ValueError("this needs the only retry")
@@ -34,7 +34,7 @@ CAUSE = "its environment was deleted from the cache"
 
 @pytest.fixture
 def cluster(request: pytest.FixtureRequest, tmp_path: Path) -> Cluster:
-    repository(tmp_path / "origin", CODE, lazy="")
+    repository(tmp_path / "origin", CODE, again="", once="")
     (tmp_path / "home").mkdir()
     cluster = start_cluster(request, home=tmp_path / "home")
 
@@ -61,14 +61,14 @@ def test_a_deleted_cache_uses_no_retry_and_a_stop_keeps_the_cache(
 
     def checkouts_after_gc() -> list[Path]:
         cluster.flowctl("gc", "caches")
-        return list(cache.glob("checkouts/[!.]*/lazy.py"))
+        return list(cache.glob("checkouts/[!.]*/work.py"))
 
     assert cluster.flowctl("call", "price.again", arguments("again")).strip() == "3"
-    assert CAUSE in cluster.flowctl("events")
+    assert CAUSE in cluster.flowctl("events", "-o", "json")
 
     failed = cluster.invoke("call", "price.once", arguments("once"))
     assert failed.returncode
-    assert f"No module named 'lazy'; {CAUSE}" in failed.stderr
+    assert f"No module named 'once'; {CAUSE}" in failed.stderr
     assert cluster.flowctl("call", "price.once", arguments("again")).strip() == "4"
     assert (tmp_path / "once").read_text() == "x"
 
