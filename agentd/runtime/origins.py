@@ -116,7 +116,8 @@ def follow_process_pools() -> None:
     def follow_pools(module: Any) -> None:
         module.Pool.__init__ = _for_all_calls(module.Pool.__init__)
         # This thread replaces the processes that have ended.
-        module.Pool._handle_workers = staticmethod(_for_all_calls(module.Pool._handle_workers))
+        replace_ended = _for_all_calls(module.Pool._handle_workers)  # noqa: SLF001
+        module.Pool._handle_workers = staticmethod(replace_ended)  # noqa: SLF001
         for kind in (module.ApplyResult, module.IMapIterator):
             kind.__init__ = _noting_result(kind.__init__)
 

@@ -81,7 +81,9 @@ class RunningCall(Origin):
 def _is_pending(result: Any) -> bool:
     """Return whether a pool of `multiprocessing` still works on a result; `imap` has no `ready`."""
     pool = getattr(result, "_pool", None)
-    return pool is not None and pool._state != "TERMINATE" and result._job in pool._cache
+    if pool is None:
+        return False
+    return pool._state != "TERMINATE" and result._job in pool._cache  # noqa: SLF001
 
 
 current: ContextVar[RunningCall | None] = ContextVar("flowctl_call", default=None)

@@ -50,7 +50,7 @@ def project(request, page, tmp_path, monkeypatch):
         monkeypatch.setenv("FLOWCTL_HOME", str(tmp_path / "home"))
         yield folder
         return
-    cluster = start_cluster(request, home=tmp_path / "home", slots=4)
+    cluster = start_cluster(request, home=tmp_path / "home", slots=32)
     for name, value in cluster.env.items():
         if name.startswith("FLOWCTL_") or name == "TMPDIR":
             monkeypatch.setenv(name, value)

@@ -25,8 +25,8 @@ from agentd.worker.call.routing import CallEnd
 from agentd.worker.commit.commits import Commit
 from agentd.worker.commit.requests import request_of
 from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallbacks, MakeOutcome
-from agentd.worker.executors.outcomes import cut_short, from_cancellation
 from agentd.worker.executors.many_calls import ConcurrentExecutor
+from agentd.worker.executors.outcomes import cut_short, from_cancellation
 from agentd.worker.executors.pool import START_LIMIT, Pool
 from agentd.worker.executors.process import ExecutorProcess, Phase
 from agentd.worker.intake.pace import (
@@ -261,12 +261,17 @@ class ExecutorManager:
                 ended.append(ended_call)
             elif frame.kind is Kind.INTERRUPTED:  # a stuck thread retires it, also without calls
                 self.pool.stop_if_idle(executor)
+
         if ended:
-            self.pool.stop_if_idle(executor)
-            now = self._clock.monotonic()
-            self.recent.add([outcome.duration for _, outcome in ended], now)
-            if not self._ended.add(ended, now) or not executor.calls:
-                self._report_ended(now)
+            self._note_ended(executor, ended)
+
+    def _note_ended(self, executor: Executor, ended: list[EndedCall]) -> None:
+        self.pool.stop_if_idle(executor)
+
+        now = self._clock.monotonic()
+        self.recent.add([outcome.duration for _, outcome in ended], now)
+        if not self._ended.add(ended, now) or not executor.calls:
+            self._report_ended(now)
 
     def _repeat_bystander(self, executor: Executor, frame: Frame) -> bool:
         """Run a failed call again if the interruption of another may be the cause."""

@@ -238,8 +238,12 @@ def start_process(
     process.gpus = gpus
     process.mask = mask_of(assignment, identity, variables.secrets)
     place = process.temporary = _temporary_place(spec, identity, options)
-    own = {"scratch": scratch, "is_executor": True, "temporary": place.parent if place else ""}
-    own["keeps_tmpdir"] = "TMPDIR" in env
+    own = {
+        "scratch": scratch,
+        "is_executor": True,
+        "temporary": place.parent if place else "",
+        "keeps_tmpdir": "TMPDIR" in env,
+    }
     setup = setup_of(assignment, identity) | own | _shared_paths(spec, identity, options)
     # A spare one was started before its folder existed.
     setup["cwd"] = setup["cwd"] or (scratch if spare else "")
