@@ -1,4 +1,4 @@
-"""`make simulate`: generated flows against docs/specification/flows.md. See README.md."""
+"""`make simulate`: generated flows against docs/reference/flows.md. See README.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a composition or canvas computes: "Compositions" of docs/specification/flows.md.
+"""What a composition or canvas computes: "Compositions" of docs/reference/flows.md.
 
 It imports nothing of flowctl.
 

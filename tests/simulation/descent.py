@@ -1,4 +1,4 @@
-"""Calls, messages and forks: "Plugs and positions" and "Joins" of docs/specification/flows.md."""
+"""Calls, messages and forks: "Plugs and positions" and "Joins" of docs/reference/flows.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""docs/specification/flows.md as a program. It shares no code with flowctl.
+"""docs/reference/flows.md as a program. It shares no code with flowctl.
 
 Calls run at once. Gathers, joins and debounces collect their values, and are decided in the order of the plugs, when
 all that comes before them is at rest. `compositions.py` evaluates compositions and canvases.

@@ -1,6 +1,6 @@
 """What becomes of the tickets of a call that fails or is cancelled: `on_failure` decides. Pure.
 
-The rules for users are under "Failure" in `docs/specification/flows.md`.
+The rules for users are under "Failure" in `docs/reference/flows.md`.
 
 The call either keeps a ticket, so that the collector waits for its retry, or releases the ticket,
 so that the collector continues. For example, `bill` gathers the results of `price`, and a call of

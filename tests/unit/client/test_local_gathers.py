@@ -1,4 +1,4 @@
-"""Gathers and joins give the result of docs/specification/flows.md, in any order of delivery."""
+"""Gathers and joins give the result of docs/reference/flows.md, in any order of delivery."""
 
 from contextlib import contextmanager
 
