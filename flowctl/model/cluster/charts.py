@@ -60,6 +60,14 @@ class Series(Struct, frozen=True):
         return next((value for value in reversed(self.values) if value is not None), None)
 
 
+class ReleaseMark(Struct, frozen=True):
+    """The moment at which a network got a new version."""
+
+    at: datetime
+    network: str
+    version: int
+
+
 class Chart(Struct, frozen=True, kw_only=True):
     """Series with one unit and one time span. The first is the main one."""
 
@@ -71,6 +79,8 @@ class Chart(Struct, frozen=True, kw_only=True):
     series: tuple[Series, ...]
     is_value: bool = False
     """Whether it shows numbers that calls returned or emitted."""
+    releases: tuple[ReleaseMark, ...] = ()
+    """Those since `begin`, oldest first; the newest may be later than the last sample."""
 
 
 class Traffic(Struct, array_like=True):

@@ -17,6 +17,7 @@ from peewee import fn
 
 from flowctl.errors import NotFound
 from flowctl.model.addresses import QueueName
+from flowctl.model.cluster.charts import ReleaseMark
 from flowctl.model.cluster.journal import (
     RECIPE_KINDS,
     DesiredState,
@@ -217,6 +218,12 @@ class Journal(Repository):
         """Return the versions of a network and its applies without changes, oldest first."""
         has_commit = (JournalRow.version > 0) | JournalRow.checkout.is_null(False)
         return self._entries(JournalRow.network == network, has_commit, limit=None)[::-1]
+
+    @reading
+    def release_marks(self, network: str, since: datetime) -> tuple[ReleaseMark, ...]:
+        """Return when a network, or any, got its versions since a moment, oldest first."""
+        where = JournalRow.at >= since, JournalRow.version > 0, *within(JournalRow, network=network)
+        return tuple(load(self.database, ReleaseMark, JournalRow, *where, order=(JournalRow.at,)))
 
     @reading
     def live_checkout(self, network: str) -> Checkout | None:

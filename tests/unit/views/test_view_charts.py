@@ -8,8 +8,9 @@ from datetime import timedelta
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
-from flowctl.model.cluster.charts import Chart, Series, Unit
+from flowctl.model.cluster.charts import Chart, ReleaseMark, Series, Unit
 from flowctl.output.render.basics import charts
 from tests.support.stores import NOON
 
@@ -27,6 +28,40 @@ def chart_of(*values: charts.Values, unit: Unit = Unit.NUMBER, name: str = "wait
     return Chart(name=name, unit=unit, begin=NOON, end=NOON + timedelta(minutes=2), series=series)
 
 
+def released(chart: Chart, *seconds: int) -> Chart:
+    marks = (
+        ReleaseMark(NOON + timedelta(seconds=at), "shop", n) for n, at in enumerate(seconds, 7)
+    )
+    return replace(chart, releases=tuple(marks))
+
+
+def test_a_release_is_marked_at_its_time_with_its_version() -> None:
+    chart = released(chart_of([0, 0]), 60)
+
+    _, top, *_, axis = (row.text for row in charts.draw(chart, 62, 6))
+
+    assert axis.index("↑shop@7") == top.index("┊") == 2 + 30
+    assert axis.count(":") == 4, "the times at both ends remain, and none is half covered"
+    assert "^shop@7" in charts.draw(chart, 62, 6, ascii_only=True)[-1].text
+
+
+def test_close_releases_and_one_after_the_last_sample_keep_their_marks() -> None:
+    chart = released(chart_of([0, 0]), 58, 60, 62, 125)
+
+    axis = charts.draw(chart, 62, 6)[-1].text
+
+    assert "shop@7↑↑↑shop@9" in axis
+    assert axis.endswith("shop@10↑")
+
+
+@pytest.mark.parametrize("height", [1, 2, 4])
+def test_sparklines_have_the_marks_of_releases(height: int) -> None:
+    chart = released(chart_of([1, 2]), 60)
+
+    for lines in (charts.draw(chart, 24, height), charts.stack([chart] * 2, 24, height)):
+        assert sum("↑@7" in row.text for row in lines) == 1
+
+
 @pytest.mark.slow
 @given(
     values=st.lists(st.lists(st.none() | st.floats(-1e299, 1e299), max_size=20), max_size=3),
@@ -35,7 +70,7 @@ def chart_of(*values: charts.Values, unit: Unit = Unit.NUMBER, name: str = "wait
 def test_charts_fill_their_place_exactly(
     values: list[charts.Values], unit: Unit, width: int, height: int
 ) -> None:
-    chart = chart_of(*values, unit=unit)
+    chart = released(chart_of(*values, unit=unit), 0, 50, 55, 130)
     for lines in (charts.draw(chart, width, height), charts.stack([chart] * 2, width, height)):
         assert [len(line.text) for line in lines] == [width] * height
 

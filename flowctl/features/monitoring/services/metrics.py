@@ -169,10 +169,26 @@ def charts(
         known = max(0, round(steps.place(last)))
         values = {key: (*row[:known], *[None] * len(row[known:])) for key, row in values.items()}
     since, until = (datetime.fromtimestamp(at, now.tzinfo) for at in (begin, end))
+    releases = control.store.journal.release_marks(_network_of(kind, name, samples), since)
+    chart_of = partial(Chart, begin=since, end=until, releases=releases)
     return {
-        chart: Chart(name=chart, unit=unit, begin=since, end=until, series=_series(metrics, values))
+        chart: chart_of(name=chart, unit=unit, series=_series(metrics, values))
         for chart, (unit, metrics) in shown.items()
     }
+
+
+def _network_of(kind: str, name: str, samples: Sequence[Sample]) -> str:
+    """Return the network whose releases concern an object; empty for all, as for a host."""
+    if kind == "network":
+        return name
+    if kind in ("cluster", "agent", "worker"):
+        return ""
+
+    # Unlike `name`, the object of a sample always has its network.
+    sample = samples[0]
+    if sample.kind == "queue":
+        return split_queue(QueueName(sample.object))[0]
+    return network_in(Address(sample.object))
 
 
 def _of_version(samples: Sequence[Sample], steps: Steps) -> dict[str, Values]:

@@ -7,6 +7,8 @@ from collections.abc import Iterator
 from contextlib import suppress
 from datetime import datetime, timedelta
 
+from msgspec.structs import replace
+
 from flowctl.base import decoding
 from flowctl.errors import StateDenied
 from flowctl.features.monitoring.services.metrics import POINTS, RECENT, Steps, TimedValue, resample
@@ -54,7 +56,13 @@ def charts(
                     f"{verb} by {short_name_of(SocketName(called))}", []
                 )
                 series.append(TimedValue(at.timestamp(), number))
-    return {key: _chart(key, by_key[key], end, points) for key in sorted(by_key)[:_CHARTS]}
+    unmarked = (_chart(key, by_key[key], end, points) for key in sorted(by_key)[:_CHARTS])
+    return {
+        chart.name: replace(
+            chart, releases=control.store.journal.release_marks(network, chart.begin)
+        )
+        for chart in unmarked
+    }
 
 
 def _values(

@@ -1,24 +1,30 @@
 """Charts for a terminal: lines of braille, sparklines and gauges, and the same in plain ASCII.
 
-Pure. None is a missing measurement.
+Pure. None is a missing measurement. Each release of a chart is marked on its time axis: `↑shop@7`.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from datetime import datetime, timedelta
+from itertools import product
 from math import floor, log, log10
 from typing import NamedTuple
 
 from flowctl.base.text.braille import line_masks
 from flowctl.base.text.formatting import NOTHING, clock_time, count, duration, printable, size
-from flowctl.model.cluster.charts import Chart, Series, Unit
+from flowctl.model.cluster.charts import Chart, ReleaseMark, Series, Unit
 from flowctl.output.render.basics import text_width
 from flowctl.output.render.basics.boxes import centered, fit
 from flowctl.output.render.basics.lines import EMPTY, Line, Span, join_cells, line
 from flowctl.output.render.basics.tones import Tone
 
 Values = Sequence[float | None]
+_Cells = list[tuple[str, Tone]]
+
+RELEASE_SIGN = ("↑shop@7  ↑@7", "on a time axis: the release of version 7")
+"""The mark of a release with its meaning, for the help."""
 
 _BARS = " ▁▂▃▄▅▆▇█"
 _PLAIN_BARS = " .:-=+*#@"
@@ -28,6 +34,8 @@ LEAST_HEIGHT = 5
 _GOOD_HEIGHT = 8
 NO_DATA = "no data yet"
 _LEAST_WIDTH = 22
+_CELLS_FOR_NAMES = 30
+"""The length of an axis from which the marks of one network have its name."""
 _PLAIN_MARKS = "#*ox"
 _ROUND = (1, 1.5, 2, 3, 4, 5, 6, 8, 10)
 _LEAST_TOPS = {Unit.PERCENT: 100.0, Unit.SECONDS: 0.001}
@@ -140,7 +148,7 @@ def draw(chart: Chart, width: int, height: int, *, ascii_only: bool = False) -> 
     if not chart.series:
         rows = centered(NO_DATA, width, height, Tone.DIM)
     elif height < LEAST_HEIGHT or width < _LEAST_WIDTH:
-        rows = _sparklines(_rows_of(chart)[:height], width, ascii_only)
+        rows = _sparklines(chart, _rows_of(chart)[:height], (width, height), ascii_only)
     else:
         legend = _legend(chart, width, ascii_only)[: height - LEAST_HEIGHT + 1]
         rows = [*legend, *_plot(chart, width, height - len(legend), ascii_only)]
@@ -162,7 +170,8 @@ def stack(
         chosen = sorted(range(len(all_rows)), key=lambda n: not any(all_rows[n].series.values))[
             :height
         ]
-        rows = _sparklines([all_rows[n] for n in sorted(chosen)], width, ascii_only)
+        shown = [all_rows[n] for n in sorted(chosen)]
+        rows = _sparklines(charts[0], shown, (width, height), ascii_only) if shown else []
         return [fit(row, width) for row in [*rows, *[EMPTY] * height][:height]]
     # A chart of zeros leaves its room to the others.
     charts = [c for c in charts if any(any(series.values) for series in c.series)] or charts
@@ -218,7 +227,11 @@ def _round_up(value: float, base: int) -> float:
     return float(f"{next(n for n in _ROUND if n * unit >= value * (1 - 1e-9)) * unit:.12g}")
 
 
-def _sparklines(rows: Sequence[_Row], width: int, ascii_only: bool) -> list[Line]:
+def _sparklines(
+    chart: Chart, rows: Sequence[_Row], extent: tuple[int, int], ascii_only: bool
+) -> list[Line]:
+    """Return a line for each series; releases are marked below them, or else in the last one."""
+    width, height = extent
     names = [printable(row.series.name) for row in rows]
     values = [format_value(row.series.last, row.unit) for row in rows]
     left, right = (max(map(text_width.size, texts), default=0) for texts in (names, values))
@@ -226,12 +239,16 @@ def _sparklines(rows: Sequence[_Row], width: int, ascii_only: bool) -> list[Line
     lines = []
     for row, name, value in zip(rows, names, values, strict=True):
         above = [None if sample is None else sample - row.low for sample in row.series.values]
-        bars = sparkline(above, room, top=row.top - row.low, ascii_only=ascii_only) + " "
+        bars = sparkline(above, room, top=row.top - row.low, ascii_only=ascii_only)
+        cells = [(bar, row.tone) for bar in bars] if room > 0 else []
+        if len(lines) == height - 1:
+            cells = _with_releases(cells, chart, ascii_only)
         label = text_width.pad(name, left + 1)
-        lines.append(
-            line((label, Tone.DIM), (bars if room > 0 else "", row.tone), value.rjust(right))
-        )
-    return lines
+        gap = " " if cells else ""
+        lines.append(line((label, Tone.DIM), *join_cells(cells).spans, gap + value.rjust(right)))
+
+    marks = _with_releases([(" ", Tone.DIM)] * room, chart, ascii_only)
+    return [*lines, line(" " * (left + 1), *join_cells(marks).spans)][:height]
 
 
 def _legend(chart: Chart, width: int, ascii_only: bool) -> list[Line]:
@@ -269,7 +286,10 @@ def _plot(chart: Chart, width: int, height: int, ascii_only: bool) -> list[Line]
     grid = [[(" ", Tone.PLAIN)] * cells for _ in range(lines)]
     for number, row in reversed([*enumerate(rows)]):  # the main series is in front
         _paint(grid, row, _PLAIN_MARKS[number % 4] if ascii_only else "", is_first=not number)
-    tick, rail = "+|" if ascii_only else "┤│"
+    tick, rail, dotted = "+|:" if ascii_only else "┤│┊"
+    for x, cells_of_row in product(_release_columns(chart, cells), grid):
+        if cells_of_row[x][0] == " ":
+            cells_of_row[x] = dotted, Tone.NOTE
     drawn = [
         Line((
             Span(labels.get(y, "").rjust(margin), Tone.DIM),
@@ -278,10 +298,65 @@ def _plot(chart: Chart, width: int, height: int, ascii_only: bool) -> list[Line]
         ))
         for y in range(lines)
     ]  # fmt: skip
-    return [*drawn, line((" " * (margin + 1) + _times(chart.begin, chart.end, cells), Tone.DIM))]
+    return [*drawn, line(" " * (margin + 1), *_time_axis(chart, cells, ascii_only).spans)]
 
 
-def _paint(grid: list[list[tuple[str, Tone]]], row: _Row, mark: str, *, is_first: bool) -> None:
+def _time_axis(chart: Chart, length: int, ascii_only: bool) -> Line:
+    """Return the marks of releases, and the times that these leave room for."""
+    cells = _with_releases([(" ", Tone.DIM)] * length, chart, ascii_only)
+    for time in re.finditer(r"\S+", _times(chart.begin, chart.end, length)):
+        if _is_unmarked(cells, time.start() - 1, time.end() + 1):
+            cells[time.start() : time.end()] = [(char, Tone.DIM) for char in time[0]]
+    return join_cells(cells)
+
+
+def _release_columns(chart: Chart, length: int) -> dict[int, ReleaseMark]:
+    """Return the newest release in each column of an axis, from left to right."""
+    step = (chart.end - chart.begin) / max(1, length)
+    return {
+        min(length - 1, (release.at - chart.begin) // step): release
+        for release in chart.releases
+        if length > 0 and step and release.at >= chart.begin
+    }
+
+
+def _with_releases(axis: _Cells, chart: Chart, ascii_only: bool) -> _Cells:
+    """Return cells with an arrow for each release, and its version at the side that has room.
+
+    Of releases that are close together, the newest get their labels first.
+    """
+    cells = list(axis)
+    by_column = _release_columns(chart, len(cells))
+    for x in by_column:
+        cells[x] = "^" if ascii_only else "↑", Tone.NOTE
+
+    needs_names = len({release.network for release in chart.releases}) > 1
+    has_names = needs_names or len(cells) >= _CELLS_FOR_NAMES
+    for x, release in reversed(by_column.items()):
+        number = f"@{release.version}"
+        if not (has_names and _label_arrow(cells, x, printable(release.network) + number)):
+            _label_arrow(cells, x, number)
+    return cells
+
+
+def _label_arrow(cells: _Cells, x: int, text: str) -> bool:
+    """Write a text after the arrow at `x`, or else before it; return whether there was room."""
+    label = line((text, Tone.NOTE)).cells()
+    start, end = x - len(label), x + 1 + len(label)
+    if end <= len(cells) and _is_unmarked(cells, x + 1, end + 1):
+        cells[x + 1 : end] = label
+    elif start >= 0 and _is_unmarked(cells, start - 1, x):
+        cells[start:x] = label
+    else:
+        return False
+    return True
+
+
+def _is_unmarked(cells: _Cells, start: int, end: int) -> bool:
+    return all(tone is not Tone.NOTE for _, tone in cells[max(0, start) : end])
+
+
+def _paint(grid: list[_Cells], row: _Row, mark: str, *, is_first: bool) -> None:
     """Draw a series over the others, in braille or with an ASCII mark."""
     across, up = (1, 1) if mark else (2, 4)  # dots in a cell; braille is 0x2800 plus their bits
     dots = len(grid) * up

@@ -6,6 +6,7 @@ from typing import Any
 from flowctl.features.monitoring.services import metrics, queue_rates
 from flowctl.features.monitoring.services.metrics import Steps, TimedValue, resample
 from flowctl.model.cluster.charts import Series, Values
+from flowctl.model.cluster.journal import Difference, Entry
 from flowctl.model.cluster.reports import Sample
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.recipe.load.nodes import no_source
@@ -141,3 +142,38 @@ def test_a_queue_belongs_to_the_target_of_its_plug_whatever_its_name(control: Co
     renaming.rename_processor(control, "shop/store", "send-email")
     (plug,) = (row for row in queue_rates.list_rates(control) if row.role == "plug")
     assert (plug.owner, plug.reader) == ("parse.rows-store.save", "send-email")
+
+
+def test_charts_have_the_releases_of_their_network_and_time(control: Control) -> None:
+    stores.apply(control.store, stores.shop())
+    (socket,) = control.store.flows.sockets("shop", "store")
+    now = control.clock.now()
+    change = (Difference(kind="processor", name="store", before=None, after={}),)
+    for ago, network in ((9, "shop"), (2, "shop"), (1, "mail")):
+        at = now - timedelta(minutes=ago)
+        control.store.journal.add(
+            Entry(at=at, who="ann", interface="cli", command="", action="apply", network=network, differences=change)
+        )  # fmt: skip
+    sampled = (
+        ("queue", socket.queue, "ready"),
+        ("network", "shop", "ready"),
+        ("agent", "h1", "cpu"),
+    )
+    control.store.scheduling.sample(
+        [
+            Sample(at=now - timedelta(minutes=3), kind=kind, object=name, metric=metric, value=1.0)
+            for kind, name, metric in sampled
+        ]
+    )
+
+    def marks(kind: str, name: str) -> set[tuple[str, int]]:
+        charts = metrics.charts(control, kind, name).values()
+        return {(mark.network, mark.version) for chart in charts for mark in chart.releases}
+
+    for kind, name in (
+        ("socket", socket.address),
+        ("processor", "shop/store"),
+        ("network", "shop"),
+    ):
+        assert marks(kind, name) == {("shop", 2)}
+    assert marks("agent", "h1") == marks("cluster", "") == {("shop", 2), ("mail", 1)}
