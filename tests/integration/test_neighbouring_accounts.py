@@ -24,7 +24,7 @@ from flowctl.services.access import accounts
 from flowctl.services.control import Control, open_control
 from flowctl.services.maintenance import database
 from flowctl.services.networks import renaming
-from flowctl.state.accounts import account_roles
+from flowctl.state.accounts import account_sql
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 from tests.support import stores
@@ -195,7 +195,7 @@ def test_a_copy_takes_over_the_roles_of_a_dropped_original(both: list[Installati
 
 def test_roles_of_an_earlier_version_belong_to_their_creator(both: list[Installation]) -> None:
     original, copy = both
-    original.team.superuser(f"COMMENT ON ROLE {NAME} IS '{account_roles.MARK}'")
+    original.team.superuser(f"COMMENT ON ROLE {NAME} IS '{account_sql.ROLE_MARK}'")
     before = original.login()
     copy.restore(original)
     copy.team.owner.drop()

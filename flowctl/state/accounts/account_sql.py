@@ -6,14 +6,10 @@ it. The owner of the tables and database roles without an account are not restri
 Each account is a login role. Triggers on the table `account` create, change and drop these roles
 with the privileges of the owner, so administrators need no privileges of Postgres.
 
-The SQL of this folder is a template: `_fill_template` replaces names such as `@schema`, and joins
-each line that ends with a backslash to the next. The database stores a hash of the result as its
-version, so any change, even of white space, makes the next migration install everything again.
-
-For a role without an account, `flowctl_may` is always true. `flowctl_networks` has patterns for
-LIKE, and is NULL unless the account is limited to networks. `flowctl_sockets` is NULL unless the
-account may only call these sockets. `flowctl_grant` gives an account the privileges that
-`db/catalogue.py` declares.
+The files in `sql/` are templates: `_fill_template` replaces names such as `@schema`, and joins each
+line that ends with a backslash to the next. The database stores a hash of the result as its
+version, so any change, even of white space, makes the next migration install everything again. Only
+the comment before the first empty line of a file does not count.
 """
 
 from __future__ import annotations
@@ -21,6 +17,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from hashlib import sha256
+from pathlib import Path
 
 import msgspec
 
@@ -29,256 +26,22 @@ from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.cluster.access import DAEMONS, LIMITED, RIGHTS, Role
 from flowctl.model.cluster.rollouts import CODE_FIELDS
 from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
-from flowctl.state.accounts import (
-    account_history,
-    account_hosts,
-    account_names,
-    account_queues,
-    account_roles,
-    account_rollouts,
-    account_triggers,
-)
+from flowctl.state.accounts import account_triggers
 from flowctl.state.accounts.account_rules import RULES, payloads_of
 from flowctl.state.db import account_payloads, copy_erasure
+from flowctl.state.db.account_conditions import NOT_OF_DELETED
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import PROJECT_PATH
 
 LOCK = "LOCK TABLE account IN SHARE ROW EXCLUSIVE MODE;"
 """Postgres does not wait for a concurrent GRANT on the same object, but fails."""
+ROLE_MARK = "flowctl account"
+"""The beginning of the comment on login roles of accounts; others are never changed."""
 
-_LOCK_TABLES = """
-DO $$
-DECLARE
-    names text[] := ARRAY(
-        SELECT tablename FROM pg_tables
-        WHERE schemaname = current_schema() AND tablename = ANY ('{@tables}')
-        ORDER BY tablename = 'account'  -- the policies of the others read it
-    );
-    usual text := current_setting('lock_timeout');
-    name text;
-BEGIN
-    LOOP
-        BEGIN
-            FOREACH name IN ARRAY names LOOP
-                EXECUTE format('LOCK TABLE %I', name);
-                SET LOCAL lock_timeout = '300ms';
-            END LOOP;
-            EXIT;
-        EXCEPTION WHEN lock_not_available THEN
-            IF name = names[1] THEN
-                RAISE;
-            END IF;
-            names := name || array_remove(names, name);
-        END;
-    END LOOP;
-    PERFORM set_config('lock_timeout', usual, TRUE);
-END
-$$;
-""".replace("@tables", ",".join(RULES))
-"""Locks the tables whose policies and triggers change, without a deadlock with running calls.
-
-If a table stays busy, its user may be waiting for one of the locked ones. So all are released
-before Postgres looks for a deadlock, and the next attempt begins with that table.
-"""
-
+_FOLDER = Path(__file__).parent / "sql"
 _LINE_CONTINUATION = re.compile(r"\\\n *")
-
-_FUNCTIONS = r"""
-CREATE OR REPLACE FUNCTION flowctl_rights_of(account) RETURNS text[]
-LANGUAGE sql STABLE SET search_path = @schema, pg_temp AS $$
-    SELECT COALESCE(array_agg(name), '{}') \
-        FROM (  -- with NULL, `flowctl_may` would permit everything
-        (SELECT jsonb_array_elements_text('@rights'::jsonb -> $1.role)
-        UNION SELECT jsonb_array_elements_text($1.granted::jsonb))
-        EXCEPT SELECT jsonb_array_elements_text($1.revoked::jsonb)
-    ) AS held (name)
-    WHERE ($1.networks = '[]' OR name <> 'administer')  -- it could lift its own limit
-        AND ($1.role <> 'caller' OR $1.networks <> '[]' AND name = 'caller')  -- as its rules assume
-$$;
-
--- In plpgsql, because it plans its queries once per connection: every statement calls this.
-CREATE OR REPLACE FUNCTION flowctl_networks() RETURNS text[]
-LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
-BEGIN
-    RETURN (
-        SELECT ARRAY(
-            SELECT replace(replace(jsonb_array_elements_text(networks::jsonb), '_', '\_'), '*', '%')
-        ) FROM account
-        WHERE name = session_user::text AND networks <> '[]'
-    );
-END
-$$;
-
-CREATE OR REPLACE FUNCTION flowctl_sockets() RETURNS text[]
-LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
-BEGIN
-    RETURN (
-        SELECT ARRAY(SELECT jsonb_array_elements_text(sockets::jsonb)) FROM account
-        WHERE name = session_user::text AND role = 'caller'
-    );
-END
-$$;
-
--- Whether a socket of the present caller has returned or yielded a stored value.
-CREATE OR REPLACE FUNCTION flowctl_was_returned(value_id text) RETURNS boolean
-LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
-BEGIN
-    RETURN EXISTS (
-        SELECT 1 FROM (
-            SELECT call_id, body FROM result UNION ALL SELECT call_id, body FROM stream_value
-        ) AS returned JOIN call ON call.id = call_id
-        WHERE position('"$flowctl"' IN body) > 0 \
-            AND position(convert_to(value_id, 'UTF8') IN body) > 0
-            AND flowctl_was_own_socket(call.network || '.' || call.socket, call.at)
-    );
-END
-$$;
-
-CREATE OR REPLACE FUNCTION flowctl_may(wanted text) RETURNS boolean
-LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
-    SELECT COALESCE(
-        (SELECT wanted = ANY (flowctl_rights_of(account)) FROM account
-        WHERE name = session_user::text),
-        TRUE
-    )
-$$;
-
-CREATE OR REPLACE FUNCTION flowctl_hides_payloads() RETURNS boolean
-LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
-BEGIN
-    RETURN EXISTS (SELECT 1 FROM account WHERE name = session_user::text AND hides_payloads);
-END
-$$;
-
--- The accounts and tokens of a network, for those who could create it.
-CREATE OR REPLACE FUNCTION flowctl_limited_to(wanted text) RETURNS SETOF text
-LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
-    SELECT login FROM (
-        SELECT 'account ' || name AS login, networks FROM account
-        UNION ALL SELECT 'token ' || name, networks FROM token
-    ) AS logins
-    WHERE networks::jsonb ? wanted AND flowctl_may('develop') \
-        AND COALESCE(wanted LIKE ANY (flowctl_networks()), TRUE)
-    ORDER BY login
-$$;
-
-CREATE OR REPLACE FUNCTION flowctl_with_pattern_for(wanted text) RETURNS SETOF text
-LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
-    SELECT DISTINCT flowctl_limited_to(pattern)
-    FROM (SELECT networks FROM account UNION SELECT networks FROM token) AS logins,
-        jsonb_array_elements_text(networks::jsonb) AS pattern
-    WHERE strpos(pattern, '*') > 0 AND wanted LIKE replace(replace(pattern, '_', '\_'), '*', '%')
-    ORDER BY 1
-$$;
-
-CREATE OR REPLACE FUNCTION flowctl_grant(who account) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
-DECLARE
-    held text[] := flowctl_rights_of(who);
-    rule record;
-    hidden text[];
-    readable text;
-    numbers text;
-BEGIN
-    PERFORM flowctl_set_up_role(who.name);
-    PERFORM flowctl_revoke(who.name);
-    EXECUTE format('GRANT USAGE ON SCHEMA %I TO %I', current_schema(), who.name);
-    EXECUTE format('GRANT EXECUTE ON FUNCTION flowctl_set_password TO %I', who.name);
-    IF 'administer' = ANY (held) THEN
-        EXECUTE format('GRANT EXECUTE ON FUNCTION flowctl_disconnect TO %I', who.name);
-    END IF;
-    IF 'read' = ANY (held) THEN
-        EXECUTE format('GRANT EXECUTE ON FUNCTION @visible TO %I', who.name);
-    END IF;
-    IF NOT has_database_privilege(who.name, current_database(), 'CONNECT') THEN
-        EXECUTE format('GRANT CONNECT ON DATABASE %I TO %I', current_database(), who.name);
-    END IF;
-    IF who.networks = '[]' THEN
-        held := held || ARRAY(SELECT name || ' everywhere' FROM unnest(held) AS name);
-    END IF;
-    FOR rule IN SELECT * FROM json_to_recordset('@rules')
-        AS rules (target text, reads text, payloads text[], message text, writes jsonb)
-    LOOP
-        SELECT pg_get_serial_sequence(quote_ident(rule.target), attname) INTO numbers \
-            FROM pg_attribute
-        WHERE attrelid = to_regclass(quote_ident(rule.target)) AND attidentity <> '';
-        IF numbers IS NOT NULL AND 'administer' = ANY (held) THEN  -- for dumps
-            EXECUTE format('GRANT SELECT ON SEQUENCE %s TO %I', numbers, who.name);
-        END IF;
-        IF rule.reads = ANY (held) OR rule.reads = '' THEN
-            hidden := CASE
-                WHEN who.hides_payloads THEN rule.payloads
-                WHEN rule.message <> '' AND NOT flowctl_reads_messages(held) \
-                    THEN ARRAY[rule.message]
-                ELSE '{}'
-            END;
-            SELECT string_agg(quote_ident(attname), ', ') INTO readable FROM pg_attribute
-            WHERE attrelid = to_regclass(quote_ident(rule.target)) AND attnum > 0
-                AND NOT attisdropped AND attname <> ALL (hidden);
-            EXECUTE format('GRANT SELECT %s ON %I TO %I',
-                CASE WHEN hidden <> '{}' THEN '(' || readable || ')' ELSE '' END,
-                rule.target, who.name);
-        END IF;
-        EXECUTE COALESCE(
-            (SELECT string_agg(format('GRANT %s ON %I TO %I', value, rule.target, who.name), '; ')
-            FROM jsonb_each_text(rule.writes) WHERE key = ANY (held)),
-            ''
-        );
-    END LOOP;
-END
-$$;
-
-CREATE OR REPLACE FUNCTION flowctl_follow_account() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
-BEGIN
-    IF TG_OP <> 'INSERT' AND (TG_OP = 'DELETE' OR OLD.name <> NEW.name) THEN
-        PERFORM flowctl_release_hosts(OLD.name);
-        PERFORM flowctl_drop(OLD.name);
-    END IF;
-    IF TG_OP <> 'DELETE' AND pg_trigger_depth() = 1 THEN  -- not for the new name of a network
-        PERFORM flowctl_grant(NEW);
-    END IF;
-    RETURN NULL;
-END
-$$;
-
-CREATE OR REPLACE FUNCTION flowctl_enter_author() RETURNS trigger
-LANGUAGE plpgsql SET search_path = @schema, pg_temp AS $$
-BEGIN
-    IF flowctl_may('administer') OR flowctl_may('api') THEN  -- for the users of tokens
-        RETURN NEW;
-    END IF;
-    RETURN jsonb_populate_record(NEW, jsonb_build_object(TG_ARGV[0], session_user));
-END
-$$;
-
-REVOKE EXECUTE ON FUNCTION flowctl_grant FROM PUBLIC;
-
-DROP TRIGGER IF EXISTS flowctl_follow ON account;
-CREATE TRIGGER flowctl_follow AFTER INSERT OR UPDATE OR DELETE ON account
-FOR EACH ROW EXECUTE FUNCTION flowctl_follow_account();
-"""
-
-_REMOVE = """
-DROP FUNCTION IF EXISTS flowctl_follow_account, flowctl_enter_author, flowctl_hides_payloads,
-    flowctl_may, flowctl_networks, flowctl_sockets, flowctl_was_returned, flowctl_with_pattern_for,
-    flowctl_limited_to CASCADE;
-DROP FUNCTION IF EXISTS flowctl_grant(account), flowctl_rights_of(account) CASCADE;
-"""
-_REMOVED = "".join(
-    (
-        account_triggers.REMOVED,
-        account_rollouts.REMOVED,
-        account_history.REMOVED,
-        copy_erasure.REMOVED,
-        account_queues.REMOVED,
-        account_hosts.REMOVED,
-        account_names.REMOVED,
-        account_roles.REMOVED,
-        account_payloads.REMOVED,
-        _REMOVE,
-    )
-)
+_DELETE_UNCHECKED = "DELETE FROM daemon_request WHERE kind = 'queue';"
+"""Deletes requests that were made before the trigger existed; it locks the table until the end."""
 _OWNER = """
 SELECT tableowner, pg_has_role(tableowner, 'USAGE'), rolcreaterole OR rolsuper
 FROM pg_tables JOIN pg_roles ON rolname = tableowner
@@ -340,10 +103,12 @@ def refresh(database: Database) -> None:
 def remove(database: Database) -> None:
     """Drop the roles of all accounts and the rules, before the tables are dropped."""
     if database.driver.has_accounts and _installed_version(database) and _owner(database)[1]:
+        schema = _schema(database)
+
         # Those of an earlier version would also change the roles of other installations.
-        database.cursor().execute(_fill_template(account_roles.FUNCTIONS, _schema(database)))
+        database.cursor().execute(_fill_template(_template("roles"), schema))
         database.execute("SELECT flowctl_drop(name, FALSE) FROM account")
-        database.cursor().execute(_REMOVED)
+        database.cursor().execute(_fill_template(_template("remove"), schema))
 
 
 def _owner(database: Database) -> tuple[str, bool]:
@@ -366,9 +131,8 @@ def _installed_version(database: Database) -> str | None:
 
 def _install(database: Database) -> None:
     note = f"COMMENT ON FUNCTION flowctl_may IS '{_version()}'"
-    database.cursor().execute(
-        "\n".join((LOCK, _LOCK_TABLES, _fill_template(_statements(), _schema(database)), note))
-    )
+    statements = "\n".join((LOCK, _template("lock_tables"), _statements(), note))
+    database.cursor().execute(_fill_template(statements, _schema(database)))
 
 
 def _schema(database: Database) -> str:
@@ -383,21 +147,27 @@ def _version() -> str:
 def _statements() -> str:
     return "\n".join(
         (
-            account_hosts.FUNCTIONS,
-            _FUNCTIONS,
-            account_names.FUNCTIONS,
-            account_roles.FUNCTIONS,
-            account_payloads.FUNCTIONS,
-            account_triggers.FUNCTIONS,
-            account_rollouts.FUNCTIONS,
-            account_history.FUNCTIONS,
+            _template("hosts"),
+            _template("rights"),
+            _template("names"),
+            _template("roles"),
+            _template("payloads"),
+            _template("checks"),
+            _template("rollouts"),
+            _template("history"),
             copy_erasure.FUNCTIONS,
-            account_queues.FUNCTIONS,
+            _template("queues"),
             *_table_policies(),
             *account_triggers.triggers(),
-            account_queues.UNCHECKED,
+            _DELETE_UNCHECKED,
         )
     )
+
+
+def _template(name: str) -> str:
+    """Return the text of a file in `sql/`, without its introduction."""
+    text = (_FOLDER / f"{name}.sql").read_text(encoding="utf-8")
+    return "\n" + text.partition("\n\n")[2]
 
 
 def _fill_template(text: str, schema: str) -> str:
@@ -407,7 +177,9 @@ def _fill_template(text: str, schema: str) -> str:
         "@responses": f"{schema}.daemon_response".replace("'", "''"),
         "@nodes": f"{schema}.node".replace("'", "''"),
         "@visible": account_payloads.VISIBLE_FUNCTIONS,
-        "@mark": account_roles.MARK,
+        "@mark": ROLE_MARK,
+        "@tables": ",".join(RULES),
+        "@not_of_deleted": NOT_OF_DELETED,
         "@rights": {
             role: sorted(rights | ({role} & (DAEMONS | LIMITED | {Role.APPLICATION})))
             for role, rights in RIGHTS.items()

@@ -2,7 +2,7 @@
 
 An account may be limited to some networks, and a caller also to calling some sockets. The
 conditions for persons hold for all accounts except those of agents and schedulers. Records keep the
-names of their time, so a name counts only within a period (`accounts/account_names.py`).
+names of their time, so a name counts only within a period (`accounts/sql/names.sql`).
 """
 
 from __future__ import annotations

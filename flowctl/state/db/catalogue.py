@@ -161,7 +161,7 @@ ACCOUNT = Declaration(
         author="created_by",
     ),
     scope=_visible_logins,
-    renaming=ByCode("accounts/account_triggers.py", "Developers may not change accounts."),
+    renaming=ByCode("accounts/sql/checks.sql", "Developers may not change accounts."),
     deletion=_LIMITS_STAY,
     retention=_HAS_NO_AGE,
     backup=ByCode("backup/restored_roles.py", "Each account needs a login role."),
@@ -240,7 +240,7 @@ OBJECT_LOCK = Declaration(
 )
 
 _MAY_CHANGE_RECIPE = "flowctl_may('develop') OR flowctl_ends_rollout(network)"
-"""A scheduler does so to end a rollout; `accounts/account_rollouts.py` checks what it writes."""
+"""A scheduler does so to end a rollout; `accounts/sql/rollouts.sql` checks what it writes."""
 _RENAMED_OBJECT = ByCode("renames/renaming.py", "It is the renamed object, or its recipe names it.")
 NETWORK = Declaration(
     table=tables.NetworkRow,
@@ -1327,7 +1327,7 @@ WORKER_REPORT = Declaration(
 ACCOUNT_HOST = Declaration(
     table=traffic_tables.AccountHostRow,
     network=NoNetwork(),
-    # Only the functions of `accounts/account_hosts.py` write it.
+    # Only the functions of `accounts/sql/hosts.sql` write it.
     rights=Rights(rows=_IS_UNLIMITED, writes={}),
     scope=_no_rows,
     renaming=_OF_CLUSTER,

@@ -112,7 +112,6 @@ BEGIN
 END
 $$;
 """
-REMOVED = "DROP FUNCTION IF EXISTS flowctl_erase_copy CASCADE;"
 
 
 class CopyErasure(Repository):

@@ -1,11 +1,9 @@
-"""The SQL with which Postgres limits what the account of a scheduler changes for a verdict.
+-- Functions with which Postgres limits what the account of a scheduler changes for a verdict.
+--
+-- A scheduler cannot change recipes, so that whoever has its account cannot run code. The end of a
+-- rollout is the exception. In that transaction it may remove objects of the network, and write
+-- those values that a developer has stored in the rollout.
 
-A scheduler cannot change recipes, so that whoever has its account cannot run code. The end of a
-rollout is the exception. In that transaction it may remove objects of the network, and write those
-values that a developer has stored in the rollout. The text is a template of `account_sql.py`.
-"""
-
-FUNCTIONS = r"""
 -- The rollout of a network that this transaction of a scheduler has ended.
 CREATE OR REPLACE FUNCTION flowctl_ended_rollout(place text) RETURNS SETOF rollout
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
@@ -66,9 +64,3 @@ BEGIN
         'account %s may not change the recipe of %s %s', session_user, TG_ARGV[0], NEW.name);
 END
 $$;
-"""
-
-REMOVED = """
-DROP FUNCTION IF EXISTS flowctl_check_verdict, flowctl_follows_verdict, flowctl_ends_rollout,
-    flowctl_ended_rollout CASCADE;
-"""

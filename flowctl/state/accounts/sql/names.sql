@@ -1,19 +1,13 @@
-"""The SQL that decides which records an account reads after renamings and deletions.
+-- Functions that decide which records an account reads after renamings and deletions.
+--
+-- Records keep the names that their network and socket had when they were written. If `shop` was
+-- renamed to `store`, an account of `store` must read the earlier calls of `shop`, but not those of
+-- a later network that is called `shop` again. So a name counts only within a period, from `since`
+-- to `until`, in microseconds.
+--
+-- The periods come from the table `name_change`. A row renames `old` to `new`; with an empty `new`,
+-- it marks the time at which another object took the name.
 
-Records keep the names that their network and socket had when they were written. If `shop` was
-renamed to `store`, an account of `store` must read the earlier calls of `shop`, but not those of a
-later network that is called `shop` again. So a name counts only within a period, from `since` to
-`until`, in microseconds.
-
-The periods come from the table `name_change`. A row renames `old` to `new`; with an empty `new`, it
-marks the time at which another object took the name. The text is a template of `account_sql.py`.
-"""
-
-from __future__ import annotations
-
-from flowctl.state.db.account_conditions import NOT_OF_DELETED
-
-FUNCTIONS = rf"""
 -- As `NameHistory.present`, for a network (`shop.`) or a socket.
 CREATE OR REPLACE FUNCTION flowctl_present_name(name text, moment bigint) RETURNS text
 LANGUAGE plpgsql STABLE SET search_path = @schema, pg_temp AS $$
@@ -74,7 +68,7 @@ $$;
 -- Whether a call or canvas is recorded in one of those periods.
 CREATE OR REPLACE FUNCTION flowctl_is_of_deleted(call_id text) RETURNS boolean
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
-    SELECT EXISTS (SELECT 1 FROM call WHERE id = call_id COLLATE "C" AND NOT {NOT_OF_DELETED})
+    SELECT EXISTS (SELECT 1 FROM call WHERE id = call_id COLLATE "C" AND NOT @not_of_deleted)
 $$;
 
 CREATE OR REPLACE FUNCTION flowctl_has_renamings() RETURNS boolean
@@ -92,9 +86,3 @@ LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
 $$;
 
 REVOKE EXECUTE ON FUNCTION flowctl_present_name FROM PUBLIC;
-"""
-
-REMOVED = """
-DROP FUNCTION IF EXISTS flowctl_present_name, flowctl_periods, flowctl_has_renamings,
-    flowctl_was_own_socket, flowctl_deleted_periods, flowctl_is_of_deleted CASCADE;
-"""

@@ -1,22 +1,20 @@
-"""The SQL with which Postgres records changes that a client made without a history entry.
+-- Functions with which Postgres records changes that a client made without a history entry.
+--
+-- flowctl writes an entry into the table `journal` for each change. A person with an account could
+-- bypass that, as with `UPDATE processor SET requested_status = 'paused'` in psql. So at the
+-- commit, a trigger (see `account_triggers.py`) calls `flowctl_complete_history` for each changed
+-- row:
+--
+-- 1. It names the changed object. `place` is its network, and `names` are the names under which an
+--    entry may list it: its own, such as `socket/price.total`, and those of its processor and
+--    agent. A row of the table `counter` is the pause of a socket.
+-- 2. For an updated processor it collects the differences, `parts`: of its specification, its
+--    requested status and its gate, each with the values before and after. An update that changes
+--    nothing ends here.
+-- 3. Unless this transaction has written an entry for the object (`flowctl_is_recorded`), it adds
+--    one with the action `sql` (`flowctl_add_entry`). A changed specification gets the next
+--    version.
 
-flowctl writes an entry into the table `journal` for each change. A person with an account could
-bypass that, as with `UPDATE processor SET requested_status = 'paused'` in psql. So at the commit, a
-trigger (see `account_triggers.py`) calls `flowctl_complete_history` for each changed row:
-
-1. It names the changed object. `place` is its network, and `names` are the names under which an
-   entry may list it: its own, such as `socket/price.total`, and those of its processor and agent.
-   A row of the table `counter` is the pause of a socket.
-2. For an updated processor it collects the differences, `parts`: of its specification, its
-   requested status and its gate, each with the values before and after. An update that changes
-   nothing ends here.
-3. Unless this transaction has written an entry for the object (`flowctl_is_recorded`), it adds one
-   with the action `sql` (`flowctl_add_entry`). A changed specification gets the next version.
-
-The text is a template of `account_sql.py`.
-"""
-
-FUNCTIONS = r"""
 -- Deferred, because flowctl writes its entry after the change, in the same transaction.
 CREATE OR REPLACE FUNCTION flowctl_complete_history() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
@@ -100,9 +98,3 @@ LANGUAGE sql STABLE SET search_path = @schema, pg_temp AS $$
 $$;
 
 REVOKE EXECUTE ON FUNCTION flowctl_add_entry, flowctl_is_recorded FROM PUBLIC;
-"""
-
-REMOVED = """
-DROP FUNCTION IF EXISTS flowctl_complete_history, flowctl_add_entry, flowctl_gate,
-    flowctl_is_recorded CASCADE;
-"""

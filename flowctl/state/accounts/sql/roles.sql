@@ -1,14 +1,9 @@
-"""The SQL that creates, changes and drops the login roles of accounts.
+-- Functions that create, change and drop the login roles of accounts.
+--
+-- Roles belong to the whole server, so each is managed by one installation, which its comment
+-- names. A copy of that installation grants such a role privileges on its own tables, and changes
+-- nothing else of it.
 
-Roles belong to the whole server, so each is managed by one installation, which its comment names. A
-copy of that installation grants such a role privileges on its own tables, and changes nothing else
-of it.
-"""
-
-MARK = "flowctl account"
-"""The beginning of the comment on login roles of accounts; others are never changed."""
-
-FUNCTIONS = r"""
 CREATE OR REPLACE FUNCTION flowctl_role_mark() RETURNS text
 LANGUAGE sql STABLE SET search_path = @schema, pg_temp AS $$
     SELECT format('@mark of %I.%I', current_database(), current_schema())
@@ -193,10 +188,3 @@ $$;
 
 REVOKE EXECUTE ON FUNCTION flowctl_set_up_role, flowctl_revoke, flowctl_drop, flowctl_set_password,
     flowctl_disconnect FROM PUBLIC;
-"""
-
-REMOVED = """
-DROP FUNCTION IF EXISTS flowctl_set_password, flowctl_drop, flowctl_revoke, flowctl_is_account_role,
-    flowctl_set_up_role, flowctl_check_can_change, flowctl_missing_grant, flowctl_can_change_role,
-    flowctl_role_manager, flowctl_role_mark, flowctl_disconnect CASCADE;
-"""

@@ -1,14 +1,12 @@
-"""The SQL that binds accounts of agents to hosts: each writes only for hosts that report with it.
+-- Functions that bind accounts of agents to hosts: each writes only for hosts that report with it.
+--
+-- The first heartbeat of a host with an account adds a row to `account_host`. Workers outlive their
+-- agent, so the account that they use keeps its hosts when an agent gets another one.
+--
+-- `flowctl_hosts` returns NULL if an account may write for all hosts: it is not that of an agent,
+-- or it has the host `*`. Otherwise the list also contains `''`, for rows that name no host. So
+-- `ARRAY['']` means that no host has reported yet.
 
-The first heartbeat of a host with an account adds a row to `account_host`. Workers outlive their
-agent, so the account that they use keeps its hosts when an agent gets another one.
-
-`flowctl_hosts` returns NULL if an account may write for all hosts: it is not that of an agent, or
-it has the host `*`. Otherwise the list also contains `''`, for rows that name no host. So
-`ARRAY['']` means that no host has reported yet. The text is a template of `account_sql.py`.
-"""
-
-FUNCTIONS = r"""
 -- Accounts that are older than these functions may be used by workers on any host, until they get a
 -- new password.
 DO $$
@@ -91,9 +89,3 @@ LANGUAGE sql SET search_path = @schema, pg_temp AS $$
 $$;
 
 REVOKE EXECUTE ON FUNCTION flowctl_release_hosts FROM PUBLIC;
-"""
-
-REMOVED = """
-DROP FUNCTION IF EXISTS flowctl_check_host, flowctl_hosts, flowctl_is_free_host,
-    flowctl_keep_outcome, flowctl_release_hosts CASCADE;
-"""

@@ -1,18 +1,14 @@
-"""The SQL that checks requests to schedulers and agents: they carry out all that it accepts.
+-- Functions that check requests to schedulers and agents, which carry out each accepted request.
+--
+-- An account asks a daemon to act on queues, or to read logs, by a row in `daemon_request`. The
+-- daemon has more rights than the account, so two triggers check the row when it is written:
+--
+-- - `flowctl_check_queue_request` refuses an action (`act`) that the account may not take in the
+--   networks of the queues (`places`), the deletion of a queue that is in use, and changes to the
+--   messages of objects that another user has locked. It adds a history entry if the client wrote
+--   none. For a move, `queues[1]` is the source and `queues[2]` the target.
+-- - `flowctl_limit_logs` narrows a request for logs to what the account may read.
 
-An account asks a daemon to act on queues, or to read logs, by a row in `daemon_request`. The daemon
-has more rights than the account, so two triggers check the row when it is written:
-
-- `flowctl_check_queue_request` refuses an action (`act`) that the account may not take in the
-  networks of the queues (`places`), the deletion of a queue that is in use, and changes to the
-  messages of objects that another user has locked. It adds a history entry if the client wrote
-  none. For a move, `queues[1]` is the source and `queues[2]` the target.
-- `flowctl_limit_logs` narrows a request for logs to what the account may read.
-
-The text is a template of `account_sql.py`.
-"""
-
-FUNCTIONS = r"""
 CREATE OR REPLACE FUNCTION flowctl_check_queue_request() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
 DECLARE
@@ -127,11 +123,3 @@ $$;
 DROP TRIGGER IF EXISTS flowctl_logs ON daemon_request;
 CREATE TRIGGER flowctl_logs BEFORE INSERT ON daemon_request
 FOR EACH ROW WHEN (NEW.kind <> 'queue') EXECUTE FUNCTION flowctl_limit_logs();
-"""
-
-UNCHECKED = "DELETE FROM daemon_request WHERE kind = 'queue';"
-"""Deletes requests that were made before the trigger existed; it locks the table until the end."""
-
-REMOVED = """
-DROP FUNCTION IF EXISTS flowctl_check_queue_request, flowctl_limit_logs CASCADE;
-"""
