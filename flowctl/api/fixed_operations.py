@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 from flowctl.model.calls.approvals import MAX_COMMENT
-from flowctl.model.calls.run_queries import STATUS_NAMES, WaitKind
+from flowctl.model.calls.run_queries import STATUS_NAMES
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import MAX_TERM
+from flowctl.model.calls.wait_reasons import WaitKind
 from flowctl.model.networks import webhooks
 from flowctl.model.states import CallStatus
 from flowctl.output.render.basics.kinds import KINDS

@@ -11,8 +11,9 @@ from flowctl.base.config.settings import load
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import Outgoing, SendOptions
 from flowctl.model.calls.run_folding import Unfolding
-from flowctl.model.calls.run_queries import OPEN, RunFilter, WaitKind
+from flowctl.model.calls.run_queries import OPEN, RunFilter
 from flowctl.model.calls.runs import RunStatus
+from flowctl.model.calls.wait_reasons import WaitKind
 from flowctl.model.ids import new_id
 from flowctl.model.networks.flow import NetworkSpec, Track
 from flowctl.model.states import CallStatus

@@ -12,8 +12,9 @@ from flowctl.errors import InvalidInput, Refused
 from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.run_folding import Unfolding
-from flowctl.model.calls.run_queries import RunFilter, WaitKind
+from flowctl.model.calls.run_queries import RunFilter
 from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
+from flowctl.model.calls.wait_reasons import WaitKind
 from flowctl.output.presenters import kinds
 from flowctl.output.presenters.selection import Selection
 from flowctl.output.render.basics.lines import line

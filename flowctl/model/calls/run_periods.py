@@ -10,7 +10,6 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 from datetime import datetime, timedelta
-from enum import StrEnum
 from typing import NamedTuple
 
 from flowctl.model.calls.call_events import Repair
@@ -18,41 +17,13 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.run_nodes import OPEN_STATUSES, NodeKind, RunNode, RunRecords
 from flowctl.model.calls.run_trees import RETRIED, run_end
 from flowctl.model.calls.runs import RunStatus
+from flowctl.model.calls.wait_reasons import WAIT_REASONS, Activity
 from flowctl.model.states import CallStatus
 
 _OVERLAP = timedelta(milliseconds=2)
 """By which a step may seem to begin before the previous one has ended."""
 LEAST_DELAY = timedelta(seconds=1)
 """A call that starts sooner has only waited in its queue."""
-
-
-class Activity(StrEnum):
-    """What time was spent on. A record does not say why its call started late, if it has."""
-
-    RUNNING = "running"
-    QUEUE = "queue"
-    QUEUE_OR_DELAY = "queue or delay"
-    LIMIT = "limit"
-    LIMIT_OR_QUEUE = "limit or queue"
-    DELAY = "delay"
-    RETRY = "retry"
-    REPAIR = "waiting for a repair"
-    PERSON = "person"
-    EVENT = "event"
-    JOIN = "join"
-    OTHER = "other calls"
-
-
-_AWAITED = {
-    RunStatus.APPROVAL: Activity.PERSON,
-    RunStatus.RETRYING: Activity.RETRY,
-    RunStatus.HELD: Activity.LIMIT,
-    RunStatus.DELAYED: Activity.DELAY,
-    RunStatus.QUEUED: Activity.QUEUE,
-    RunStatus.EVENT: Activity.EVENT,
-    RunStatus.KEPT: Activity.EVENT,
-    RunStatus.JOIN: Activity.JOIN,
-}
 
 
 class Period(NamedTuple):
@@ -188,8 +159,8 @@ def _wait_and_run(node: RunNode, records: RunRecords) -> list[Period]:
         return []
     if node.own_status is RunStatus.QUEUED and call.received_at:  # after a decision or a retry
         return [Period(node, _past_wait(call, timedelta(), records), node.begin, node.end)]
-    if node.own_status in _AWAITED:
-        return [Period(node, _AWAITED[node.own_status], node.begin, node.end)]
+    if node.own_status in WAIT_REASONS:
+        return [Period(node, WAIT_REASONS[node.own_status].activity, node.begin, node.end)]
     start = min(max(node.begin, call.started_at or call.finished_at or node.end), node.end)
     waited = Period(node, _past_wait(call, start - node.begin, records), node.begin, start)
     if call.started_at is None:
@@ -201,7 +172,7 @@ def _wait_and_run(node: RunNode, records: RunRecords) -> list[Period]:
 def _past_wait(call: Call, length: timedelta, records: RunRecords) -> Activity:
     hold = records.holds.get((call.network, call.socket))
     if hold in (RunStatus.APPROVAL, RunStatus.EVENT):
-        return _AWAITED[hold]
+        return WAIT_REASONS[hold].activity
     if call.status is CallStatus.JOINED:
         return Activity.JOIN
     if call.attempt > 1 or call.replays or call.id in records.interrupted:

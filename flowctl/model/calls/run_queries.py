@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from datetime import datetime
-from enum import StrEnum
 from typing import TypeVar
 
 from msgspec import Struct
@@ -16,6 +15,7 @@ from msgspec import Struct
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.runs import RunStatus
+from flowctl.model.calls.wait_reasons import WAIT_REASONS, WaitKind
 from flowctl.model.networks.naming import nearest
 from flowctl.model.networks.words import GATHER
 from flowctl.model.states import CallStatus
@@ -23,32 +23,7 @@ from flowctl.model.states import CallStatus
 T = TypeVar("T")
 
 
-class WaitKind(StrEnum):
-    """What calls of a run wait for; those that need a person come first."""
-
-    APPROVAL = "approval"
-    REPAIR = "repair"  # the retry of a failed call
-    WORKER = "worker"  # its task is paused or removed, or no worker runs it
-    RETRY = "retry"
-    LIMIT = "limit"  # also a turn or a debounce
-    DELAY = "delay"
-    EVENT = "event"
-    KEPT = "kept"  # it is an event, and waits for a step
-    JOIN = "join"
-    QUEUE = "queue"  # a free executor
-
-
-OPEN = (
-    RunStatus.RUNNING,
-    RunStatus.APPROVAL,
-    RunStatus.RETRYING,
-    RunStatus.EVENT,
-    RunStatus.KEPT,
-    RunStatus.JOIN,
-    RunStatus.HELD,
-    RunStatus.DELAYED,
-    RunStatus.QUEUED,
-)
+OPEN = (RunStatus.RUNNING, *WAIT_REASONS)
 """The statuses of runs that have not ended."""
 STATUS_NAMES: Mapping[str, tuple[RunStatus, ...]] = {
     "open": OPEN,

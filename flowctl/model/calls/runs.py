@@ -7,49 +7,22 @@ no open call, and no gather or join awaits the retry of a failed one.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from enum import StrEnum
 from typing import NamedTuple
 
 from msgspec import Struct
 
 from flowctl.base.text.formatting import first_of, plural
 from flowctl.model.addresses import QueueName, socket_of
+from flowctl.model.calls.wait_reasons import WAIT_REASONS
+from flowctl.model.calls.wait_reasons import RunStatus as RunStatus
 from flowctl.model.calls.waits import behind_text
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
 
-
-class RunStatus(StrEnum):
-    """Where a run is; if its calls have several of these, the first one counts."""
-
-    RUNNING = "running"
-    APPROVAL = "approval"
-    RETRYING = "retrying"
-    EVENT = "event"
-    KEPT = "kept"  # an event that no step has received yet
-    JOIN = "join"
-    HELD = "held"  # by a limit, for its turn, or by a debounce
-    DELAYED = "delayed"
-    QUEUED = "queued"
-    DEAD = "dead letter"  # only `find` reads the queues that tell it from `FAILED`
-    FAILED = "failed"
-    PARTIAL = "partial"  # a gather or join continued without a value
-    CANCELLED = "cancelled"
-    DONE = "done"
-    UNKNOWN = "unknown"
-
-
 _RANKS = {status: rank for rank, status in enumerate(RunStatus)}
 _REASONS = {
     RunStatus.RUNNING: "running",
-    RunStatus.APPROVAL: "waiting for a decision",
-    RunStatus.RETRYING: "waiting for a retry",
-    RunStatus.EVENT: "waiting for an event",
-    RunStatus.KEPT: "kept until a step receives the event",
-    RunStatus.JOIN: "waiting for other values",
-    RunStatus.HELD: "held",
-    RunStatus.DELAYED: "delayed",
-    RunStatus.QUEUED: "not started",
+    **{status: reason.phrase for status, reason in WAIT_REASONS.items()},
     RunStatus.UNKNOWN: "hidden from this account",
 }
 _AT_REST = (RunStatus.APPROVAL, RunStatus.EVENT, RunStatus.KEPT, RunStatus.JOIN)

@@ -30,12 +30,13 @@ from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, own_failures
 from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
-from flowctl.model.calls.held_calls import HeldQuery, HoldReason
+from flowctl.model.calls.held_calls import HeldQuery
 from flowctl.model.calls.messages import Message, SendOptions
 from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.calls.runs import OF_OPEN_RECORD, RunStatus, SentCall
 from flowctl.model.calls.tags import FoundRun, Match, RunLocation, Selector
 from flowctl.model.calls.values import NULL
+from flowctl.model.calls.wait_reasons import STATUS_OF_HELD
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.naming import resolve_target
 from flowctl.model.states import CallStatus
@@ -56,12 +57,6 @@ _MOST_SENT = 1000
 """Calls of a run without a record that get a location."""
 _SHORT_QUEUE = 200
 """Dead letters up to which a queue is searched for a call; RabbitMQ has to deliver them all."""
-_HELD = {
-    HoldReason.APPROVAL: RunStatus.APPROVAL,
-    HoldReason.EVENT: RunStatus.EVENT,
-    HoldReason.KEPT: RunStatus.KEPT,
-    HoldReason.RETRY: RunStatus.RETRYING,
-}
 
 
 def find(control: Control, selector: Selector, limit: int = ROWS) -> list[FoundRun]:
@@ -259,7 +254,7 @@ def _open_locations(control: Control, waiting: Sequence[Call]) -> Iterator[RunLo
         return
     sentences = waits.explain(control, waiting)
     held = {
-        call.message.id: _HELD.get(call.reason, RunStatus.HELD)
+        call.message.id: STATUS_OF_HELD[call.reason]
         for run_id in {call.run_id for call in waiting}
         for call in waits.held_calls(control, HeldQuery(run_id=run_id))
     }

@@ -19,8 +19,9 @@ from flowctl.broker.base import Envelope
 from flowctl.errors import Denied, NotFound, Unavailable
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
-from flowctl.model.calls.run_queries import RunFilter, WaitKind
+from flowctl.model.calls.run_queries import RunFilter
 from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
+from flowctl.model.calls.wait_reasons import WaitKind
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Socket
 from flowctl.services.calls import calls

@@ -10,8 +10,9 @@ from msgspec import structs
 
 from flowctl.model.addresses import QueueName, address_of, queue_of
 from flowctl.model.calls.held_calls import HoldReason
-from flowctl.model.calls.run_queries import RunWait, WaitKind
+from flowctl.model.calls.run_queries import RunWait
 from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
+from flowctl.model.calls.wait_reasons import WAIT_REASONS, WaitKind
 from flowctl.model.calls.waits import FOR_A_TURN
 from flowctl.model.ids import RunId
 from flowctl.services.control import Control
@@ -20,18 +21,8 @@ from flowctl.services.queues import stored_calls
 from flowctl.services.runs import found_runs
 from flowctl.services.waits import waits
 
-_KINDS = {
-    RunStatus.APPROVAL: WaitKind.APPROVAL,
-    RunStatus.RETRYING: WaitKind.RETRY,
-    RunStatus.HELD: WaitKind.LIMIT,
-    RunStatus.DELAYED: WaitKind.DELAY,
-    RunStatus.EVENT: WaitKind.EVENT,
-    RunStatus.KEPT: WaitKind.KEPT,
-    RunStatus.JOIN: WaitKind.JOIN,
-    RunStatus.QUEUED: WaitKind.QUEUE,
-}
 STATUSES = {
-    **{kind: (status,) for status, kind in _KINDS.items()},
+    **{reason.kind: (status,) for status, reason in WAIT_REASONS.items()},
     WaitKind.QUEUE: (RunStatus.QUEUED, RunStatus.APPROVAL),
     WaitKind.REPAIR: (RunStatus.JOIN, RunStatus.HELD),
     WaitKind.WORKER: (RunStatus.QUEUED, RunStatus.HELD),
@@ -80,7 +71,7 @@ class WaitReader:
             return ()
         merged: dict[tuple[WaitKind, str, str], RunWait] = {}
         for calls in state.waits:
-            if calls.status not in _KINDS:
+            if calls.status not in WAIT_REASONS:
                 continue
             wait = self._describe(calls, due_times.get(calls.call))
             key = wait.kind, wait.task, wait.reason
@@ -98,7 +89,7 @@ class WaitReader:
     def _describe(self, calls: OpenCalls, due_at: datetime | None) -> RunWait:
         obstacle = self._find_obstacle(calls)
         is_decided = calls.status is RunStatus.APPROVAL and not calls.held_for
-        kind = WaitKind.QUEUE if is_decided else _KINDS[calls.status]
+        kind = WaitKind.QUEUE if is_decided else WAIT_REASONS[calls.status].kind
         return RunWait(
             kind=WaitKind.WORKER if obstacle else kind,
             task=self._task_at(calls.queue),

@@ -18,9 +18,9 @@ from peewee import SQL, Case, fn
 from flowctl.model.addresses import QueueName, SocketName, queue_of, queue_prefix, split_queue
 from flowctl.model.calls.call_events import AWAITED, BY_USER
 from flowctl.model.calls.call_queries import CallFilter
-from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.runs import OpenCalls, RunStatus
 from flowctl.model.calls.tags import Match, Selector
+from flowctl.model.calls.wait_reasons import STATUS_OF_HELD
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import AgentStatus, CallStatus
 from flowctl.state.calls.call_conditions import HAS_OWN_FAILURE, conditions_of
@@ -52,14 +52,6 @@ _RECORDED_AS = {
     RunStatus.FAILED: (CallStatus.FAILED,),
     RunStatus.PARTIAL: (CallStatus.CANCELLED,),
     RunStatus.CANCELLED: (CallStatus.CANCELLED,),
-}
-_HELD_FOR: dict[RunStatus, tuple[str, ...]] = {
-    RunStatus.RUNNING: ("running",),
-    RunStatus.RETRYING: (HoldReason.RETRY,),
-    RunStatus.APPROVAL: (HoldReason.APPROVAL,),
-    RunStatus.EVENT: (HoldReason.EVENT,),
-    RunStatus.KEPT: (HoldReason.KEPT,),
-    RunStatus.HELD: (HoldReason.LIMIT, HoldReason.FAIR, HoldReason.DEBOUNCE),
 }
 _SILENT = (AgentStatus.SUSPECT, AgentStatus.LOST)
 _UNDECIDED = f"""SELECT run_id, id FROM call
@@ -250,7 +242,7 @@ class _Candidates:
             is_awaited = EventRow.object == CallRow.id, EventRow.action == AWAITED
             is_lost = CallRow.status.in_([CallStatus.FAILED, CallStatus.CANCELLED])
             yield self._recorded(is_lost, fn.EXISTS(EventRow.select(SQL("1")).where(*is_awaited)))
-        if reasons := [reason for status in statuses for reason in _HELD_FOR.get(status, ())]:
+        if reasons := [reason for reason, status in STATUS_OF_HELD.items() if status in statuses]:
             row = HeldCallRow
             where = [row.reason.in_(reasons), *_in_network(row.socket, self._within.network)]
             yield self._by_run(row.run_id, fn.MAX(row.since), where)

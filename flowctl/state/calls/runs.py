@@ -21,11 +21,11 @@ from flowctl.model.calls.call_events import AS_NEW_CALL, AWAITED
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
 from flowctl.model.calls.canvas import node_id
-from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import OMITTED, REMOVED, Outgoing
 from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.calls.pointers import is_in_caught_part, read_pointer
 from flowctl.model.calls.runs import OF_OPEN_RECORD, OpenCalls, RunState, RunStatus, SentCall
+from flowctl.model.calls.wait_reasons import STATUS_OF_HELD
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.stored_schedules import id_in
 from flowctl.model.states import TERMINAL, CallStatus
@@ -122,14 +122,6 @@ _OPEN_CALLS_PER_SCHEDULE = 50
 _NO_LIMIT = 2**62
 FEW_OPEN_CALLS = 1000
 """Below this number, the open runs of a schedule are found from the open calls of all runs."""
-
-_STATUS_OF_HELD: dict[str, RunStatus] = {
-    HoldReason.APPROVAL: RunStatus.APPROVAL,
-    HoldReason.EVENT: RunStatus.EVENT,
-    HoldReason.KEPT: RunStatus.KEPT,
-    HoldReason.RETRY: RunStatus.RETRYING,
-    "running": RunStatus.RUNNING,
-}
 
 
 class _Unsuccessful(NamedTuple):
@@ -452,7 +444,7 @@ class _StateReader:
 def refine(status: RunStatus, held_for: str | None, *, has_timer: bool) -> RunStatus:
     """Return the status of open calls whose messages may be held or delayed."""
     if held_for and status is not RunStatus.RUNNING:
-        return _STATUS_OF_HELD.get(held_for, RunStatus.HELD)
+        return STATUS_OF_HELD.get(held_for, RunStatus.HELD)
     return RunStatus.DELAYED if has_timer and status is RunStatus.QUEUED else status
 
 

@@ -19,10 +19,11 @@ from flowctl.base.text.formatting import (
 )
 from flowctl.model.addresses import Address, address_of, has_socket
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.run_queries import OPEN, RunWait, WaitKind
+from flowctl.model.calls.run_queries import OPEN, RunWait
 from flowctl.model.calls.runs import RunStatus, replayed_text
 from flowctl.model.calls.tags import Tag, tags_text
 from flowctl.model.calls.values import Value
+from flowctl.model.calls.wait_reasons import WaitKind
 from flowctl.model.listed_runs import ListedRun
 from flowctl.output.render.basics.lines import Line, cut_off, join_cells, line, wrap_words
 from flowctl.output.render.basics.table import Field, Table, attributes, build

@@ -17,9 +17,10 @@ from typing import NamedTuple
 from flowctl.base.text.formatting import duration, plural, printable
 from flowctl.model.calls.run_folding import FoldedRow, Folding, Unfolding
 from flowctl.model.calls.run_nodes import NodeKind, RunNode, RunRecords, TracedRun
-from flowctl.model.calls.run_periods import Activity, Period, Share, deciding_path, shares
+from flowctl.model.calls.run_periods import Period, Share, deciding_path, shares
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import tags_text
+from flowctl.model.calls.wait_reasons import Activity
 from flowctl.output.render.basics.boxes import fit
 from flowctl.output.render.basics.lines import (
     EMPTY,
