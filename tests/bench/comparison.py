@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 
 from tests.bench.figures import UNKNOWN, Figures, format_figure, markdown_table
@@ -58,8 +58,17 @@ LOADS = {
         Quantity("chain of 100 calls, s", "deep"),
     ),
 }
-ONLY_IN_MANUAL = ("flows", "new process")
-"""The quantities that the README omits."""
+README_ROWS = (
+    ("headline", Quantity("one call and its result, ms", "trip")),
+    ("headline", Quantity("CPU time of workers per call, ms", "cpu")),
+    ("headline", Quantity("CPU time of servers per call, ms", "cpu of servers")),
+    ("headline", Quantity("backlog: calls per second", "one", max)),
+    ("compositions", Quantity("backlog: chains per second", "chains", max)),
+    ("heavy", Quantity("Django, 8 processes: memory, MB", "memory")),
+    ("heavy", Quantity("Django: CPU time of workers per call, ms", "cpu")),
+    ("heavy", Quantity("Django: CPU time of servers per call, ms", "cpu of servers")),
+)
+"""Each row with the part that measures it."""
 RETURNED_SYSTEMS = {name: SYSTEMS[name] for name in (OURS, EMBEDDED, CELERY_REDIS, DBOS)}
 RETURNED_LOAD = "backlog of tasks that return compositions"
 RETURNED_QUANTITIES = (
@@ -84,13 +93,9 @@ HEAVY_QUANTITIES = (
 ORDINARY_COLUMNS = {
     DRAMATIQ_PROCESSES if name == DRAMATIQ else name: title for name, title in SYSTEMS.items()
 }
-ORDINARY_LOAD = "calls that take time: 24 tasks, 8 processes"
-ORDINARY_IN_README = (
+ORDINARY_QUANTITIES = (
     Quantity("busy share of the processes while calls wait", "busy", max),
     Quantity("median wait at 80 % load, s", "wait"),
-)
-ORDINARY_QUANTITIES = (
-    *ORDINARY_IN_README,
     Quantity("calls of the busier worker, of a batch of 400", "split"),
     Quantity("deliveries for each call of a backlog", "deliveries"),
     Quantity("wait of one call beside another task's backlog, s", "rare"),
@@ -114,28 +119,17 @@ FURTHER_QUANTITIES = (
 
 
 def overview(figures: Figures) -> str:
-    """The table of the README: all loads, without the spread."""
+    """The table of the README: the figures that say most about real use, without the spread."""
     without_rounds = Figures(figures.values, figures.failures)
-    loads = [
-        *(("headline", load, quantities) for load, quantities in LOADS.items()),
-        ("compositions", RETURNED_LOAD, RETURNED_QUANTITIES),
-        ("heavy", HEAVY_LOAD, HEAVY_QUANTITIES),
-    ]
-    rows = []
-    for part, load, quantities in loads:
-        shown = [quantity for quantity in quantities if quantity.name not in ONLY_IN_MANUAL]
-        rows += _rows_of_load(without_rounds, part, load, shown, SYSTEMS)
-    rows += _rows_of_load(
-        without_rounds, "ordinary", ORDINARY_LOAD, ORDINARY_IN_README, ORDINARY_COLUMNS
-    )
-    return markdown_table(rows, ["", *SYSTEMS.values()])
+    rows = [_row(without_rounds, part, quantity, SYSTEMS) for part, quantity in README_ROWS]
+    return markdown_table(list(filter(None, rows)), ["", *SYSTEMS.values()])
 
 
 def headline(figures: Figures) -> str:
     """flowctl beside other task queues, with functions that do nothing."""
     rows = []
     for load, quantities in LOADS.items():
-        rows += _rows_of_load(figures, "headline", load, quantities, SYSTEMS)
+        rows += _rows_of_load(figures, load, quantities)
     return markdown_table(rows, ["", *SYSTEMS.values()])
 
 
@@ -164,12 +158,10 @@ def ordinary_calls(figures: Figures) -> str:
     return markdown_table(list(filter(None, rows)), ["", *titles])
 
 
-def _rows_of_load(
-    figures: Figures, part: str, load: str, quantities: Sequence[Quantity], systems: Collection[str]
-) -> list[list[str]]:
+def _rows_of_load(figures: Figures, load: str, quantities: Sequence[Quantity]) -> list[list[str]]:
     """Return a title and the measured rows below it; nothing if there are none."""
-    rows = [row for quantity in quantities if (row := _row(figures, part, quantity, systems))]
-    return [[f"*{load}*", *[""] * len(systems)], *rows] if rows else []
+    rows = [row for quantity in quantities if (row := _row(figures, "headline", quantity, SYSTEMS))]
+    return [[f"*{load}*", *[""] * len(SYSTEMS)], *rows] if rows else []
 
 
 def _row(figures: Figures, part: str, quantity: Quantity, systems: Iterable[str]) -> list[str]:

@@ -5,18 +5,15 @@ from __future__ import annotations
 from typing import Any
 
 PARTS_OF_TABLE = {
-    "main": ("headline", "compositions", "heavy", "ordinary"),
+    "main": ("headline", "compositions", "heavy"),
     "spread": ("headline",),
     "servers": ("headline",),
     "further": ("race",),
-    "fairness": ("race",),
     "bulk": ("race",),
-    "computing": ("race", "codestats"),
-    "costs": ("typed", "tags", "containers"),
     "start": ("startup",),
 }
 """Any other table has the figures of the part with its name, or none."""
-WITHOUT_METHOD = ("main", "servers", "fairness", "bulk", "computing")
+WITHOUT_METHOD = ("main", "servers", "bulk")
 """The README has no room for the method; for the others, that of their part concerns another table."""
 
 

@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import NamedTuple
 
 from tests.bench import (
-    api,
     backlog,
     batches,
     causes,
@@ -35,7 +34,6 @@ from tests.bench import (
     tags,
     tasks,
     trip,
-    typed,
     unused,
     values,
     waiting,
@@ -74,7 +72,7 @@ def _unused(name: str) -> Part:
     )
 
 
-PARTS = {
+_PUBLISHED = {
     "headline": Part(
         headline.measure, "the table of the README", limit=3600.0, method=headline.METHOD
     ),
@@ -90,7 +88,6 @@ PARTS = {
         limit=3600.0,
         method=scenarios.METHOD,
     ),
-    "tasks": Part(tasks.measure, "an app with many tasks"),
     "startup": Part(startup.measure, "commands; from `up` to the first result"),
     "idle": Part(idle.measure, "what it costs when nothing happens"),
     "race": Part(
@@ -100,37 +97,38 @@ PARTS = {
         celery_app.measure, "a Celery application beside Celery's workers", method=celery_app.METHOD
     ),
     "waiting": Part(waiting.measure, "many calls that wait, beside other systems"),
-    "trip": Part(trip.measure, "the steps of a round trip to an idle worker"),
     "payloads": Part(payloads.measure, "round trips with large values"),
     "values": Part(values.measure, "1 GB between two steps, beside the stores, Ray and Dask"),
+    "partitions": Part(partitions.measure, "limits by a field, beside DBOS"),
+    "waits": Part(waits.measure, "100,000 waiting runs beside none"),
+    "large": Part(large.measure, "many processors, agents and calls", limit=3600.0),
+    "workers": Part(workers.measure, "200 workers on a Postgres with 100 connections"),
+    "backlog": Part(backlog.measure, "a million messages that wait", limit=1800.0),
+    "retention": Part(retention.measure, "deletion; the size of a database under steady traffic"),
+}
+"""The pages show their figures, so they are measured for each release."""
+_ON_REQUEST = {
+    "tasks": Part(tasks.measure, "an app with many tasks"),
+    "trip": Part(trip.measure, "the steps of a round trip to an idle worker"),
     "causes": Part(causes.measure, "`errors explain` on planted causes and random failures"),
-    "typed": Part(typed.measure, "a typed call beside a plain one"),
     "tags": Part(tags.measure, "versions and tags beside calls without them"),
     "streams": Part(streams.measure, "the first value; a file of 2 GB, row by row", limit=3600.0),
-    "partitions": Part(partitions.measure, "limits by a field, beside DBOS"),
     "batches": Part(batches.measure, "batches beside direct calls and Ray Serve"),
-    "waits": Part(waits.measure, "100,000 waiting runs beside none"),
     "schedules": Part(
         schedules.measure, "100,000 run-time schedules", limit=1800.0, method=schedules.METHOD
     ),
     "releases": Part(releases.measure, "good and bad canaries under load; simulated releases"),
     "unused-embedded": _unused(EMBEDDED),
     "unused-servers": _unused(OURS),
-    "api": Part(api.measure, "the HTTP API beside the Python client"),
     "containers": Part(containers.measure, "functions in containers beside the same on the host"),
     "codestats": Part(codestats.measure, "the demo against multiprocessing.Pool"),
     "editing": Part(editing.measure, "keys in the graph editor"),
     "cockpit": Part(cockpit.measure, "the dashboards over SSH: CPU, bytes, keys"),
     "timeline": Part(large_runs.measure, "the view of a run of 100,000 calls"),
     "planner": Part(planner.measure, "10,000 deployments on 1,000 agents"),
-    "large": Part(large.measure, "many processors, agents and calls", limit=3600.0),
-    "workers": Part(workers.measure, "200 workers on a Postgres with 100 connections"),
-    "backlog": Part(backlog.measure, "a million messages that wait", limit=1800.0),
-    "retention": Part(retention.measure, "deletion; the size of a database under steady traffic"),
-    "recording": Part(recording.measure, "what the databases take", by_default=False),
-    "endurance": Part(
-        endurance.measure, "memory over millions of calls", limit=7200.0, by_default=False
-    ),
-    "hop-embedded": Part(_hops("embedded"), "one hop by its own records", by_default=False),
-    "hop-servers": Part(_hops("servers"), "the same on servers", by_default=False),
+    "recording": Part(recording.measure, "what the databases take"),
+    "endurance": Part(endurance.measure, "memory over millions of calls", limit=7200.0),
+    "hop-embedded": Part(_hops("embedded"), "one hop by its own records"),
+    "hop-servers": Part(_hops("servers"), "the same on servers"),
 }
+PARTS = _PUBLISHED | {name: part._replace(by_default=False) for name, part in _ON_REQUEST.items()}

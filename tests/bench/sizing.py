@@ -36,18 +36,12 @@ BACKLOG = {
     "the same: memory of RabbitMQ, MB": "1,000,000 queued, draining: memory of RabbitMQ, MB",
     "memory of RabbitMQ with an empty queue, MB": "nothing queued: memory of RabbitMQ, MB",
 }
-ENDURANCE = {"after 500,000 calls": "500000", "after 5,000,000 calls": "5000000"}
 RETENTION = {
     "calls that one executor runs per second": "calls run a second",
     "calls that retention deletes per second": "calls deleted a second",
     "size after twice the retention time, MB": "MB/2",
     "size after 4 times that time, MB": "MB/4",
     "size after 8 times that time, MB": "MB/8",
-}
-TASKS = {
-    "200 tasks: from the first `apply` to a result, s": "200/ready, s",
-    "15 calls of 1 s, 1 task: requests to consume or cancel": "1/requests",
-    "the same with 60 tasks": "60/requests",
 }
 
 
@@ -56,13 +50,10 @@ def tables(figures: Figures) -> dict[str, str]:
     databases = {database: f"{database}/" for database in DATABASES}
     servers = {"RabbitMQ + Postgres": ""}
     pairs = {"SQLite": f"{EMBEDDED}/", "RabbitMQ + Postgres": f"{OURS}/"}
-    processes = {process: f"{process}/" for process in ("schedulerd", "worker")}
     return {
         "workers": _table(figures, "workers", "200 workers", WORKERS, servers),
-        "tasks": _table(figures, "tasks", "an app with one executor", TASKS, servers),
         "large": _table(figures, "large", "duration, s", GROWTH, databases),
         "backlog": _table(figures, "backlog", "one executor", BACKLOG, pairs),
-        "endurance": _table(figures, "endurance", "resident memory, MB", ENDURANCE, processes),
         "retention": _table(figures, "retention", "steady traffic", RETENTION, databases),
     }
 

@@ -90,7 +90,6 @@ def _complete_tables(record: dict[str, Any]) -> dict[str, str]:
         "tasks": tasks(figures),
         "servers": comparison.server_limits(figures),
         "further": comparison.further_systems(figures),
-        "costs": costs(figures),
         "computing": computing(figures),
         "bulk": bulk(figures),
         "canvases": racers(figures, CANVASES),
@@ -102,7 +101,6 @@ def _complete_tables(record: dict[str, Any]) -> dict[str, str]:
         "trip": by_pair(figures, "trip", "median of 400 round trips"),
         "payloads": payloads(figures),
         "causes": causes(figures),
-        "typed": by_pair(figures, "typed", "median round trip of a dataclass"),
         "tags": by_pair(figures, "tags", "a tag on every run"),
         "celery": celery(figures),
         "partitions": partitions(figures),
@@ -117,7 +115,6 @@ def _complete_tables(record: dict[str, Any]) -> dict[str, str]:
         "releases": releases(figures),
         "endurance": endurance(figures),
         "retention": retention(figures),
-        "api": api(figures),
         "idle": idle(figures),
         "start": start(figures),
         "editing": editor_table(figures),
@@ -204,21 +201,6 @@ def guarantees(figures: Figures) -> str:
     return markdown_table(rows, ["system", "guarantees"])
 
 
-def costs(figures: Figures) -> str:
-    """What some features add to a call, in percent."""
-    measures = {
-        "annotations with a dataclass, to a round trip": "typed/{}/added, %",
-        "a tag on every run, to a round trip": "tags/{}/tags, added to a round trip, %",
-        "a tag on every run, to a call of a backlog": "tags/{}/tags, added time per call, %",
-    }
-    rows = [
-        [text, *(figures.cell(name.format(who)) for who in (EMBEDDED, OURS))]
-        for text, name in measures.items()
-    ]
-    rows.append(["a container, to a round trip", figures.cell("containers/call/more, %"), UNKNOWN])
-    return markdown_table(known_rows(rows), ["% added by", "SQLite", "RabbitMQ + Postgres"])
-
-
 def computing(figures: Figures) -> str:
     """Functions that use a cpu, on one and on two cores."""
     measures = {
@@ -266,19 +248,6 @@ def alone(figures: Figures) -> str:
     ]
     rows = [[text, figures.cell(f"race/{OURS}/{what}")] for text, what in measures]
     return markdown_table(known_rows(rows), ["what is measured", "value"])
-
-
-def api(figures: Figures) -> str:
-    """Calls with their results over HTTP beside those of the Python client."""
-    rows = [
-        [text, *(figures.cell(f"api/{name}/{what}") for name in (EMBEDDED, OURS))]
-        for text, what in (
-            ("`POST` requests/s, 1 connection", "HTTP, 1"),
-            ("`POST` requests/s, 8 connections", "HTTP, 8"),
-            ("calls/s of the Python client, 8 threads", "Python, 8"),
-        )
-    ]
-    return markdown_table(known_rows(rows), ["what is measured", "SQLite", "RabbitMQ + Postgres"])
 
 
 def idle(figures: Figures) -> str:
