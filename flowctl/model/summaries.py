@@ -368,6 +368,17 @@ class LatestFailure(Struct, frozen=True):
     calls: int
 
 
+class FailedCall(Struct, frozen=True):
+    """A failed call with its input, the tags of its run, and the code of its task."""
+
+    call: Call
+    given: Value | None
+    tags: Sequence[Tag]
+    code: str
+    version: int
+    """The version of `code`, which is the present one; 0 if it is unknown."""
+
+
 class Activity(Struct, frozen=True):
     """The latest calls of an object, the newest first."""
 

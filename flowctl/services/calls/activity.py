@@ -7,15 +7,16 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
-from flowctl.errors import StateDenied
+from flowctl.errors import NotFound, StateDenied
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.values import Value
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.model.summaries import Activity, LatestFailure
+from flowctl.model.summaries import Activity, FailedCall, LatestFailure
 from flowctl.services.calls import failed_calls
 from flowctl.services.control import Control
 from flowctl.services.networks import versions
+from flowctl.services.records import tags
 
 CALLS = 60
 """The number of latest calls that are read."""
@@ -63,6 +64,19 @@ def failures(control: Control, subject: Subject) -> list[LatestFailure]:
     groups = [(calls[kinds.index(kind)], count) for kind, count in newest_kinds]
     inputs = _inputs(control, [call for call, _ in groups])
     return [LatestFailure(call, inputs.get(call.id), count) for call, count in groups]
+
+
+def failed_call(control: Control, call: Call) -> FailedCall:
+    """Return a failed call with what explains it; a task that was deleted has no code."""
+    code, version = "", 0
+    with suppress(NotFound, StateDenied):
+        socket = control.store.flows.socket(call.socket, call.network)
+        processor = control.store.flows.processor(socket.processor, call.network)
+        of_task = socket.task and (socket.task.code or socket.task.source)
+        code, version = of_task or processor.spec.source.code, processor.network_version
+
+    given = _inputs(control, [call], cut=True).get(call.id)
+    return FailedCall(call, given, tags.of_run(control, call.run_id), code, version)
 
 
 def _newest_calls(

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from flowctl.base.text.formatting import with_article
 from flowctl.model.networks.words import Words
+from flowctl.output.render.basics.charts import RELEASE_SIGN
 from flowctl.output.render.basics.filters import parse
 from flowctl.output.render.basics.lines import Line, line
 from flowctl.output.render.basics.tones import Tone
@@ -78,8 +79,9 @@ def help_lines(
                 description = (action.description(words), Tone.DIM if refused else tone)
                 lines.append(line((f"  {shown:<16} ", under), description))
         lines.append(line(""))
-        if group is Group.VIEWS and view.signs:
-            signs = (line(f"  {sign:<16} ", worded(meaning, words)) for sign, meaning in view.signs)
+        if group is Group.VIEWS:
+            meanings = (*view.signs, RELEASE_SIGN)
+            signs = (line(f"  {sign:<16} ", worded(meaning, words)) for sign, meaning in meanings)
             lines += [line(("Symbols", Tone.HEAD)), *signs, line("")]
     lines += [line(text) for text in _FOOT]
     return lines

@@ -27,9 +27,7 @@ _TALL = 36
 """Minimum height of the screen for details below a list."""
 _TWO = 170
 """Minimum width of the screen for charts or logs beside these details."""
-_DETAILED = frozenset(
-    {"network", "processor", "queue", "agent", "worker", "call", "version", "schedule"}
-)
+_DETAILED = frozenset({"network", "processor", "worker", "call", "version", "schedule"})
 """The kinds of these lists."""
 PAUSE = 0.15
 """Seconds until the second view follows the cursor, so that scrolling a list reads nothing."""

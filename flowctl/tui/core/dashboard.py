@@ -30,6 +30,8 @@ from flowctl.tui.core.view import View, moves
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.canvas import Scrollable
 
+PAUSE = 0.12
+"""Seconds until the tiles read about a new selection, so that moving the cursor reads nothing."""
 _BETWEEN = " · "
 _AT_REST = 2
 """Readings without a change after which a dashboard is at rest."""
@@ -78,6 +80,8 @@ class Tile:
     title: Sequence[Span] = field(default_factory=tuple)
     note: Sequence[Span] = field(default_factory=tuple)
     """Text at the right end of the top border."""
+    indent: int = 2
+    """Cells between the left edge and the body; 1 for a list, whose first cell is for marks."""
 
 
 class Dashboard(View):
@@ -182,7 +186,7 @@ class Dashboard(View):
         for tile in self.tiles:
             tile.body.display = tile in shown
             if tile in shown:
-                x, y, width, height = shown[tile].shrink((1, 2, 1, 2))
+                x, y, width, height = shown[tile].shrink((1, 2, 1, tile.indent))
                 styles = tile.body.styles
                 styles.offset = (x, y)
                 styles.width = width

@@ -206,7 +206,7 @@ class View(Widget, inherit_bindings=False):
         if error is not None:
             advice = "retrying every second" if is_outage(error) else error.remedy
             lines = centered(f"{error.message}; {advice}", *inside(width, height), Tone.BAD)
-        frame = box(lines, width, height, *_title_and_note(spans), focused=not self.is_beside)
+        frame = box(lines, width, height, *title_and_note(spans), focused=not self.is_beside)
         top, total = self.body.extent
         self.frame.paint(with_scroll_bar(frame, top, self.body.page, total))
 
@@ -326,7 +326,7 @@ class View(Widget, inherit_bindings=False):
             self._feed.period = self.period or 3600.0
 
 
-def _title_and_note(heading: list[Span]) -> tuple[list[Span], list[Span]]:
+def title_and_note(heading: list[Span]) -> tuple[list[Span], list[Span]]:
     """Split a heading before the first span that begins with two spaces."""
     end = next((n for n, span in enumerate(heading) if span.text.startswith("  ")), len(heading))
     title = [

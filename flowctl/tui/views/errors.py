@@ -6,24 +6,22 @@ letters whose calls are not recorded; actions on it go to the queue instead of t
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
-
-from textual.widget import Widget
 
 from flowctl.base.text.formatting import plural
 from flowctl.model.addresses import SocketName, address_of, dead_queue, queue_of, socket_prefix
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.tags import Tag
-from flowctl.model.calls.values import Value
-from flowctl.output.render.basics.lines import Line, Span, wrap_words
+from flowctl.model.summaries import FailedCall
+from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.listing import Board, Row, board
 from flowctl.output.render.basics.tones import Tone
-from flowctl.output.render.calls.failures import cause_lines, latest_lines
+from flowctl.output.render.calls import failed_call
+from flowctl.output.render.calls.failures import cause_lines
 from flowctl.output.render.calls.failures import failures as table
-from flowctl.output.render.calls.run_lists import fitted
 from flowctl.services.calls import (
+    activity,
     earlier_replays,
     failures,
     handled_failures,
@@ -37,16 +35,16 @@ from flowctl.services.operations import Danger
 from flowctl.services.queues import queues
 from flowctl.services.queues.cancelled_runs import describe_left_out
 from flowctl.services.records import tags
-from flowctl.services.runs import removed_failures, run_list
+from flowctl.services.runs import removed_failures
 from flowctl.tui.core.actions import Action, Effect, change
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.confirmation import warning_lines
+from flowctl.tui.core.detailed_list import DetailedList, RowPanel
 from flowctl.tui.core.explanations import Explanations, ShownError
-from flowctl.tui.core.listview import ListView, with_task_names
+from flowctl.tui.core.listview import with_task_names
 from flowctl.tui.core.selector_terms import Selectors, split_selectors
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewLocation
-from flowctl.tui.widgets.canvas import Canvas
 
 
 def _socket_and_exception(target: Target) -> tuple[str, str]:
@@ -177,14 +175,10 @@ class _Reading(NamedTuple):
     board: Board
     latest: Mapping[tuple[str, str], Call]
     """By the network and the name of each group."""
-    inputs: Mapping[str, Value | None]
-    tags: Mapping[str, Sequence[Tag]]
 
 
-class Failures(ListView):
-    """A row for each socket and exception, and below them the explanation of the selected one."""
-
-    DEFAULT_CSS = "Failures > .explanation { layer: content; height: 0; margin: 0 2 1 2; }"
+class Failures(DetailedList):
+    """A row for each socket and exception, and below them the latest call of the selected one."""
 
     view_name = "errors"
     key = "!"
@@ -199,13 +193,15 @@ class Failures(ListView):
 
     def __init__(self, location: ViewLocation) -> None:
         super().__init__(location)
-        self._explanations = Explanations(self, self.read_again)
-        self._panel = Canvas().add_class("explanation")
+        self._explanations = Explanations(self, self._show_explanation)
 
-    def compose(self) -> Iterator[Widget]:
-        """Add the panel."""
-        yield from super().compose()
-        yield self._panel
+    def panels(self) -> Sequence[RowPanel]:
+        """Return the panels about the latest call of the selected error."""
+        return (
+            RowPanel("traceback", self._read_latest, self._trace_lines, failed_call.place_text),
+            RowPanel("code", self._read_latest, failed_call.code_lines, failed_call.version_text),
+            RowPanel("input", self._read_latest, failed_call.input_lines),
+        )
 
     @staticmethod
     def actions() -> tuple[Action, ...]:
@@ -238,8 +234,6 @@ class Failures(ListView):
             return _Reading(
                 with_task_names(board(listed), task_names.short_names(control, selected.network)),
                 latest,
-                run_list.inputs(control, [call.id for call in latest.values()]),
-                run_tags,
             )
 
         return read
@@ -264,39 +258,29 @@ class Failures(ListView):
 
         Called whenever something may have changed.
         """
-        if self._panel.is_attached:
+        if self.frame.is_attached:
             rows = [*filter(None, [self.grid.row]), *self.grid.rows[: failures.MOST_EXPLAINED]]
             self._explanations.select(self.selectors())
             self._explanations.request(
                 ShownError(_error_kind(row), row.document["calls"], row.document["error"])
                 for row in rows
             )
-            width, height = self.size
-            lines = [*self._latest_lines(width - 4), *self._explanation(width - 4)][: height // 2]
-            self._panel.styles.height = len(lines)
-            self._panel.paint(lines)
         super().paint_frame()
 
-    def _latest_lines(self, width: int) -> list[Line]:
-        if (call := self._latest()) is None:
-            return []
-        reading: _Reading = self.reading.value
-        lines = latest_lines(call, reading.inputs.get(call.id), reading.tags.get(call.run_id, ()))
-        return [Line((Span("─" * width, Tone.FRAME),)), *fitted(lines, width, len(lines) + 2)]
+    def _show_explanation(self) -> None:
+        self.draw_panels()
+        self.read_again()
 
-    def _explanation(self, width: int) -> list[Line]:
-        if (row := self.grid.row) is None:
-            return []
-        reading = self._explanations.reading(_error_kind(row))
-        if reading.at is None and reading.error is None:
-            return []
-        causes = (
-            [Line((Span(reading.error.message, Tone.BAD),))]
-            if reading.error
-            else cause_lines(reading.value)
-        )
-        title = Line((Span("this error against successful calls", Tone.TITLE),))
-        return [title, *(piece for whole in causes for piece in wrap_words(whole, width))]
+    def _read_latest(self, _row: Row) -> Read:
+        call = self._latest()
+        return lambda control: call and activity.failed_call(control, call)
+
+    def _trace_lines(self, failed: FailedCall, width: int, height: int) -> list[Line]:
+        reading = self._explanations.reading(failures.kind_of(failed.call))
+        causes = cause_lines(reading.value) if reading.value else []
+        if reading.error:
+            causes = [Line((Span(reading.error.message, Tone.BAD),))]
+        return failed_call.trace_lines(failed.call, causes, width, height)
 
     def do_enter(self) -> None:
         """Open the calls of the group, or its dead letters if no call is recorded."""

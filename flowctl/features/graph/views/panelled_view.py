@@ -19,16 +19,11 @@ from flowctl.features.graph.views.selection_panels import SelectionPanels
 from flowctl.output.render.basics.boxes import centered
 from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.tones import Tone
-from flowctl.tui.core.dashboard import Dashboard, Sheet, Tile, columns, rows
+from flowctl.tui.core.dashboard import PAUSE, Dashboard, Sheet, Tile, columns, rows
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.textual_internals import call_after
 
-PAUSE = 0.12
-"""Seconds until the panels read about a new selection.
-
-Thus moving across the graph reads nothing.
-"""
 MEDIUM, LARGE = (110, 26), (170, 42)
 """The least columns and rows for three panels, and for the live log and the hosts."""
 _LEAST_PANEL = 8

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from flowctl.base.text.formatting import plural
 from flowctl.features.monitoring.pages.hosts import read_host_table
+from flowctl.features.monitoring.views import row_panels
 from flowctl.model.states import GONE
 from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.listing import Board, board, in_order
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.tui.core.background_reads import Read
-from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.detailed_list import DetailedList, RowPanel
 
 _WITH_SERVERS = (
     *("name", "status", "cpu_percent", "memory_percent", "disk_percent"),
@@ -19,7 +22,7 @@ _WITH_SERVERS = (
 """The first columns if hosts carry servers; narrow screens then omit load and activity."""
 
 
-class HostsView(ListView):
+class HostsView(DetailedList):
     """A row for each host."""
 
     view_name = "hosts"
@@ -28,6 +31,10 @@ class HostsView(ListView):
     empty_text = "no agents; start one with `flowctl up -d` or `flowctl host install HOST`"
     kind = "agent"
     period = 2.0
+
+    def panels(self) -> Sequence[RowPanel]:
+        """Return the charts and details of the selected host."""
+        return row_panels.details_panel(self), row_panels.charts_panel(self)
 
     def reader(self) -> Read:
         """Read the hosts with their recent metrics."""

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from flowctl.base.text.formatting import plural
 from flowctl.features.monitoring.services import queue_rates
 from flowctl.features.monitoring.text.queue_rates import levels
+from flowctl.features.monitoring.views import row_panels
 from flowctl.output.presenters import wording
 from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.listing import Board, Row, board
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.tui.core.background_reads import Read
-from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.detailed_list import DetailedList, RowPanel
 from flowctl.tui.widgets.grid import Grid
 
 
@@ -28,7 +31,7 @@ def _is_omitted(row: Row) -> bool:
     return (row.document["role"], row.document["waiting"]) == ("dead", 0)
 
 
-class Queues(ListView):
+class Queues(DetailedList):
     """A row for each queue, the most urgent first."""
 
     view_name = "queues"
@@ -39,6 +42,10 @@ class Queues(ListView):
     def make_grid(self) -> Grid:
         """Create the widget that shows the rows."""
         return _QueueGrid()
+
+    def panels(self) -> Sequence[RowPanel]:
+        """Return the charts and details of the selected queue."""
+        return row_panels.charts_panel(self), row_panels.details_panel(self)
 
     def reader(self) -> Read:
         """Read the queues with their rates."""

@@ -7,13 +7,15 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from flowctl.features.monitoring.pages.task_loads import TaskTable
+from flowctl.features.monitoring.views import row_panels
 from flowctl.output.presenters import wording
 from flowctl.output.render.basics.listing import Board, Row, board
 from flowctl.portable.tasks.application_names import is_for_other_tasks
 from flowctl.services.control import Control
 from flowctl.services.networks import task_names
 from flowctl.tui.core.background_reads import Read
-from flowctl.tui.core.listview import ListView, with_task_names
+from flowctl.tui.core.detailed_list import DetailedList, RowPanel
+from flowctl.tui.core.listview import with_task_names
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
 
@@ -48,7 +50,7 @@ def _with_short_names(whole: Board) -> Board:
     return replace(whole, rows=tuple(rows))
 
 
-class Tasks(ListView):
+class Tasks(DetailedList):
     """A row for each task; its keys are those of its socket."""
 
     view_name = "tasks"
@@ -57,6 +59,10 @@ class Tasks(ListView):
     kind = "task"
     shell_command = "top tasks"
     period = 2.0
+
+    def panels(self) -> Sequence[RowPanel]:
+        """Return the charts, calls and failures of the selected task."""
+        return row_panels.charts_panel(self), *row_panels.OF_TASK
 
     def reader(self) -> Read:
         """Read the tasks with their figures."""

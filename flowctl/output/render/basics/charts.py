@@ -236,7 +236,7 @@ def _sparklines(
     values = [format_value(row.series.last, row.unit) for row in rows]
     left, right = (max(map(text_width.size, texts), default=0) for texts in (names, values))
     room = width - left - right - 2
-    lines = []
+    lines: list[Line] = []
     for row, name, value in zip(rows, names, values, strict=True):
         above = [None if sample is None else sample - row.low for sample in row.series.values]
         bars = sparkline(above, room, top=row.top - row.low, ascii_only=ascii_only)

@@ -130,7 +130,7 @@ def _lines_of_failure(
     if not is_low:
         head.append(EMPTY)
     yield from head
-    yield from _innermost_frames(call, width, height - len(head))
+    yield from innermost_frames(call, width, height - len(head))
     if len(short_input) < len(input_text):
         yield from (EMPTY, line(("whole input", Tone.TITLE)))
         yield from (
@@ -138,7 +138,7 @@ def _lines_of_failure(
         )
 
 
-def _innermost_frames(call: Call, width: int, height: int) -> list[Line]:
+def innermost_frames(call: Call, width: int, height: int) -> list[Line]:
     """Return the traceback of a call, without the outer frames for which there is no room."""
     trace = traceback_lines(call.failure) if call.failure else []
     frames: list[list[Line]] = [[]]

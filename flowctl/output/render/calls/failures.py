@@ -13,19 +13,14 @@ from typing import Any
 
 from flowctl.base.text.formatting import NOTHING, age, one_line, printable
 from flowctl.model.addresses import address_of
-from flowctl.model.calls.calls import Call
 from flowctl.model.calls.causes import Explanation
-from flowctl.model.calls.error_locations import location_of
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.runs import replayed_text
 from flowctl.model.calls.tags import Tag, tags_text
-from flowctl.model.calls.values import Value
 from flowctl.model.summaries import FailureGroup
 from flowctl.output.render.basics.lines import Line, line
 from flowctl.output.render.basics.table import Field, Table, attributes, build, number
 from flowctl.output.render.basics.tones import Tone
-from flowctl.output.render.calls.call_tables import failure_text
-from flowctl.output.render.calls.run_lists import input_text, labelled
 from flowctl.planning.causes.sentences import conditions_text, count_text
 
 
@@ -73,21 +68,6 @@ def failures(
         Field("network", wide=True),
     )
     return build("failures", fields, groups, now)
-
-
-def latest_lines(call: Call, given: Value | None, tags: Sequence[Tag]) -> list[Line]:
-    """Return the latest call of an error: its run, exception, place and input."""
-    place = location_of(call.failure.traceback) if call.failure else ""
-    return [
-        line(
-            (f"latest call {call.id[:12]}", Tone.TITLE),
-            (f"  in run {call.run_id[:12]}", Tone.DIM),
-            f"  {printable(tags_text(tags))}",
-        ),
-        labelled("error", (printable(one_line(failure_text(call), 400)), Tone.BAD)),
-        *([labelled("raised at", printable(place))] if place else []),
-        labelled("input", input_text(given)),
-    ]
 
 
 def explanations(explained: Sequence[Explanation], now: datetime) -> Table:
