@@ -25,6 +25,7 @@ from agentd.execution.os_user import task_users
 from agentd.host import processes, resources
 from agentd.host.host_extensions import with_facts
 from agentd.host.host_load import HostLoad
+from agentd.host.process_memory import whole_mebibytes
 from agentd.lookout import Lookout
 from agentd.machine.daemon_actions import (
     DeleteWorker,
@@ -265,21 +266,10 @@ class StateSync(threading.Thread):
             meter.measure(update.pids, update.starting)
 
         usage = meter.last
-        report = beat.call_report and self._with_task_memory(beat.call_report, usage)
+        report = beat.call_report and _with_executor_memory(beat.call_report, usage)
         return msgspec.structs.replace(
             beat, cpu_percent=usage.cpu_percent, memory=usage.memory, call_report=report
         )
-
-    def _with_task_memory(self, report: CallReport, usage: resources.WorkerUsage) -> CallReport:
-        # Only during a shortage: the scheduler plans again after each change of a report.
-        tasks = report.running_tasks if self._load.is_short_of_memory else ()
-        measured = tuple(
-            msgspec.structs.replace(
-                task, memory=sum(usage.memory_by_pid.get(pid, 0) for pid in task.pids)
-            )
-            for task in tasks
-        )
-        return msgspec.structs.replace(report, running_tasks=measured)
 
     def _delete_worker(self, control: Control, name: str) -> None:
         self._meters.pop(name, None)
@@ -321,6 +311,18 @@ class StateSync(threading.Thread):
         ended = self._clock.monotonic()
         rested_at = self._read_after[1]
         self._read_after = (rested_at, max(ended, rested_at) + READ_PAUSE_FACTOR * (ended - now))
+
+
+def _with_executor_memory(report: CallReport, usage: resources.WorkerUsage) -> CallReport:
+    if not report.executors:
+        return report
+
+    sizes = {pid: whole_mebibytes(size) for pid, size in usage.memory_by_pid.items() if pid}
+    measured = tuple(
+        msgspec.structs.replace(executor, memory=sizes.get(executor.pid))
+        for executor in report.executors
+    )
+    return msgspec.structs.replace(report, executors=measured)
 
 
 def reread_interval(assignments: int, sockets: int) -> float:

@@ -59,6 +59,8 @@ class Kind(IntEnum):
 
     From an executor with many calls and without an id: the line that blocks its event loop.
     """
+    USAGE = 32
+    """The CPU time and memory of tasks; only if SETUP has `reports_usage`."""
     REQUEST = 40
     """A running call needs the database; see `worker/commit/requests.py`."""
 

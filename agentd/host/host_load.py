@@ -50,8 +50,6 @@ class HostLoad:
         self._cpu = SustainedLevel(CPU_HOLD)
         self._cores = 0.0
         self._cores_read_at = -inf
-        self.is_short_of_memory = False
-        """Whether the executors exceed the offer, also if not yet for long enough to report it."""
 
     def add_to(self, host: Resources, workers: Collection[WorkerUsage], now: float) -> Resources:
         """Return the measurements of the host with those of its workers."""
@@ -61,12 +59,9 @@ class HostLoad:
 
         memory = sum(worker.executor_memory for worker in workers)
         cores = sum(worker.cpu_percent for worker in workers) / 100
-        loaded = replace(
+        return replace(
             host,
             memory_used=int(self._memory.add(memory, now)),
             cores_used=round(self._cpu.add(cores, now), 2),
             usable_cores=self._cores,
         )
-
-        self.is_short_of_memory = loaded.is_memory_exceeded or 0 < host.offer.memory < memory
-        return loaded

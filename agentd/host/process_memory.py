@@ -38,6 +38,19 @@ def tree_usage(pid: int, limit: int, now: float) -> int:
     return sum(map(_used_bytes, _family(pid, _orphans(os.getpid()))))
 
 
+def descendant_usage(pid: int, now: float) -> dict[int, int]:
+    """Return the bytes used by each descendant of an executor of this process."""
+    orphans = _recent_orphans(now // _ORPHANS_INTERVAL)
+    if pid in orphans.values():  # see `tree_usage`
+        orphans = _orphans(os.getpid())
+    return {member: _used_bytes(member) for member in _family(pid, orphans)[1:]}
+
+
+def whole_mebibytes(size: float) -> int:
+    """Return rounded bytes for a report: the scheduler plans again after each change of one."""
+    return round(size / (1 << 20)) << 20
+
+
 class FamilyMeter:
     """Measures the processes of one worker repeatedly."""
 

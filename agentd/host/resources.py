@@ -129,8 +129,6 @@ def _cpu_seconds(pid: int) -> float:
     pending = [pid]
     while pending:
         pid = pending.pop()
-        with contextlib.suppress(psutil.Error):
-            # User and system time of the process, and of the children that it has waited for.
-            seconds += sum(psutil.Process(pid).cpu_times()[:4])
-            pending += procfs.children(pid)
+        seconds += procfs.cpu_seconds(pid)
+        pending += procfs.children(pid)
     return seconds

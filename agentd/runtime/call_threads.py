@@ -53,10 +53,12 @@ class LoopThreads(ThreadPoolExecutor):
     def __init__(self, size: int, on_abandon: Callable[[Future[Any]], None]) -> None:
         super().__init__(size)
         self._on_abandon = on_abandon
+        self.wrap: Callable[[Callable[..., Any]], Callable[..., Any]] = lambda function: function
+        """Returns what a thread runs for a function."""
 
     def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
         """Start a job; asyncio calls its `cancel` when the wait for it is cancelled."""
-        job = super().submit(function, *args, **kwargs)
+        job = super().submit(self.wrap(function), *args, **kwargs)
         # A cycle would keep the result until the next garbage collection.
         job.cancel = partial(self._cancel, weakref.ref(job))  # type: ignore[method-assign]
         return job

@@ -44,6 +44,8 @@ class LoopWatch:
         self._loop = loop
         self._calls = calls
         self._on_block = on_block
+        self.on_check: Callable[[], None] = lambda: None
+        """Called after each check of the loop."""
         self._has_calls = threading.Event()
         self._has_answered = True
         self._probed_at = 0.0
@@ -64,6 +66,7 @@ class LoopWatch:
                 while self._calls:
                     self._check()
                     self._report_lines()
+                    self.on_check()
 
     def _check(self) -> None:
         began = time.monotonic()

@@ -9,11 +9,12 @@ import site
 import socket
 import sys
 import time
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from typing import TYPE_CHECKING, Any
 
 from . import monitoring, origins
 from .authoring import provide_flowctl
+from .call_usage import meter
 from .console import Console
 from .failed_frames import release_locals
 from .failures import failure_of
@@ -94,6 +95,8 @@ def answer(
     wire: Wire, console: Console, source: Python | Command, call: dict[str, Any], body: bytes
 ) -> None:
     """Run one call and send its outcome."""
+    if meter.is_on:
+        meter.begin(call["context"]["socket"])
     console.begin(call["id"])
     outcome: Outcome | dict[str, Any]
     started = time.perf_counter()
@@ -111,6 +114,8 @@ def answer(
         if not getattr(source, "keeps_locals", False):
             release_locals(error)
     duration = time.perf_counter() - started
+    if meter.is_on:
+        meter.end(started + duration)
     console.end()
     if interrupts.error is None:
         temporary_files.end_call()
@@ -143,12 +148,14 @@ def serve(wire: Wire) -> int:
     console.capture.finish()
     wire.send(READY, encode(_ready_head(source, tasks)))
     origins.follow_threads()
+    reports_usage = frame[1].get("reports_usage", False)
     if frame[1].get("calls", 1) > 1 and isinstance(source, Python):
         from .many_calls import ManyCalls  # asyncio takes time to load
 
-        ManyCalls(wire, console, source, frame[1]["calls"]).serve()
+        ManyCalls(wire, console, source, frame[1]["calls"]).serve(reports_usage)
     else:
-        _run_calls(wire, console, source)
+        with meter.measuring(wire) if reports_usage else nullcontext():
+            _run_calls(wire, console, source)
     _prepare_exit(wire, source)
     return 0
 

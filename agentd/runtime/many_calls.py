@@ -41,6 +41,7 @@ from .monitoring import OPENTELEMETRY, SENTRY, monitored
 from .outcome_frames import send_outcome
 from .process import allow_open_files
 from .running_call import OWN_THREAD, RunningCall, current, own_call
+from .thread_usage import ThreadMeters
 from .values import Outcome, encode
 from .wire import COMMAND, CREDIT, INTERRUPT, INTERRUPTED, STOP, Wire
 
@@ -62,7 +63,9 @@ class ManyCalls:
         self._loop = self._events.loop
         # The default has a few threads only, for which calls of `asyncio.to_thread` would wait.
         # Each call may have one, and its predecessor may have left one.
-        self._loop.set_default_executor(LoopThreads(max(32, 2 * capacity), self._abandon))
+        self._loop_threads = LoopThreads(max(32, 2 * capacity), self._abandon)
+        self._loop.set_default_executor(self._loop_threads)
+        self._meters: ThreadMeters | None = None
         self._calls: dict[str, RunningCall] = {}
         self._threads = Threads()
         self._commands = ThreadPoolExecutor(1)
@@ -77,8 +80,10 @@ class ManyCalls:
         self._is_stopped = False
         self._needs_loop = threading.Event()
 
-    def serve(self) -> None:
+    def serve(self, reports_usage: bool) -> None:
         """Run calls until the executor is to exit."""
+        if reports_usage and not self._threads.are_greenlets:
+            self._measure_usage()
         allow_open_files()
         self._wire.has_reader = True
         self._console.separate_calls()
@@ -95,6 +100,12 @@ class ManyCalls:
             with suppress(SystemExit, KeyboardInterrupt, CallCancelled):
                 self._loop.run_forever()
         self._events.run_for_thread = None
+
+    def _measure_usage(self) -> None:
+        self._meters = ThreadMeters(self._wire)
+        self._meters.follow_loop(self._loop)
+        self._loop_threads.wrap = self._meters.measured
+        self._watch.on_check = self._meters.read_running
 
     def _read(self) -> None:
         try:
@@ -158,6 +169,8 @@ class ManyCalls:
 
     def _leave(self, call: RunningCall, outcome: Outcome | dict[str, Any]) -> None:
         """End a call whose function has ended."""
+        if self._meters:
+            self._meters.end()
         if call.error and (call.programs or call.has_background_work()):
             _in_background(partial(self._end_with_leftovers, call, outcome))
         else:
@@ -191,6 +204,8 @@ class ManyCalls:
 
     def _run_in_thread(self, call: RunningCall) -> None:
         outcome: Any
+        if self._meters:
+            self._meters.begin(call.socket)
         try:
             try:
                 self._set_thread(call, own_thread())

@@ -2,9 +2,16 @@
 
 from __future__ import annotations
 
+import mmap
 import os
 import sys
 from contextlib import suppress
+from io import FileIO
+
+# Bound now: gevent, eventlet and the mocks of users replace them.
+from os import close as _close
+from os import open as _open
+from os import read as _read
 from typing import NoReturn
 
 from . import system
@@ -13,6 +20,10 @@ POSITION_OF_ENV = 10
 """Among the arguments of `Popen`."""
 TOKEN_VARIABLE = "FLOWCTL_EXECUTOR"
 """Variable of every executor and its descendants; the value begins with the token of the worker."""
+_LEAST_EXCESS = 256 << 10
+"""Bytes above the present memory from which the kernel's record of the peak is reset."""
+_reset_peaks = [0]
+"""The highest of the peaks that the kernel no longer has."""
 
 
 def die_with(parent: int) -> None:
@@ -55,19 +66,59 @@ def peak_memory() -> int:
 
     `getrusage` would include the peak of its parent.
     """
-    return _status_bytes(b"VmHWM:")
+    return max(present_peak(), _reset_peaks[0])
+
+
+def present_peak() -> int:
+    """Return the same since the last `take_excess_memory`."""
+    return _status_bytes(_read_own("status"), b"VmHWM:")
+
+
+def take_excess_memory() -> int:
+    """Return the bytes by which the peak since the last call exceeds the present memory."""
+    status = _read_own("status")
+    peak = _status_bytes(status, b"VmHWM:")
+    excess = peak - _status_bytes(status, b"VmRSS:")
+    if excess < _LEAST_EXCESS:
+        return 0
+
+    is_new = peak > _reset_peaks[0]
+    _reset_peaks[0] = max(peak, _reset_peaks[0])
+    try:
+        with FileIO("/proc/self/clear_refs", "w") as file:
+            file.write(b"5")
+    except OSError:  # as in some sandboxes; the peak may then be that of an earlier call
+        return excess if is_new else 0
+    return excess
 
 
 def private_memory() -> int:
     """Return the bytes that this process has in use, without mapped files."""
-    return _status_bytes(b"RssAnon:")
+    pages = _read_own("statm").split()  # several times as fast as `status`
+    return (int(pages[1]) - int(pages[2])) * mmap.PAGESIZE if pages else 0
 
 
-def _status_bytes(name: bytes) -> int:
-    """Return a field of the status of this process; 0 on systems without /proc."""
-    with suppress(FileNotFoundError), open("/proc/self/status", "rb") as status:
-        return next((int(line.split()[1]) << 10 for line in status if line.startswith(name)), 0)
-    return 0
+def faults_of_thread(thread: int) -> int:
+    """Return the page faults of a thread of this process, given the kernel's ID."""
+    fields = _read_own(f"task/{thread}/stat").rpartition(b")")[2].split()
+    return int(fields[7]) if fields else 0
+
+
+def _status_bytes(status: bytes, name: bytes) -> int:
+    value = status.partition(name)[2].split(None, 1)
+    return int(value[0]) << 10 if value else 0
+
+
+def _read_own(name: str) -> bytes:
+    """Return a file about this process; nothing without /proc, or without a free descriptor."""
+    try:
+        descriptor = _open(f"/proc/self/{name}", os.O_RDONLY)
+    except OSError:
+        return b""
+    try:
+        return _read(descriptor, 8192)
+    finally:
+        _close(descriptor)
 
 
 def open_descriptors() -> set[int]:

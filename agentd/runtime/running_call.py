@@ -39,6 +39,7 @@ class RunningCall(Origin):
     def __init__(self, head: dict[str, Any], body: bytes, capture: Any) -> None:
         super().__init__(head["id"])
         self.head = head
+        self.socket: str = head.get("context", {}).get("socket", "")
         self.body = body
         self.capture = capture
         self.started = time.perf_counter()

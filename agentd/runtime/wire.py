@@ -43,6 +43,7 @@ LOADED = 19
 FORKED = 20
 INTERRUPT = 30
 BLOCKED = 31
+USAGE = 32
 REQUEST = 40
 AT_ONCE = "send at once"
 """The kind of the request for sends that do not wait for an outcome."""

@@ -22,15 +22,16 @@ from agentd.worker.executors.executor import Executor
 from agentd.worker.executors.pool import Pool
 from agentd.worker.executors.process import Phase
 from flowctl.base.system.files import write_atomically
-from flowctl.model.addresses import QueueName, SocketName
+from flowctl.model.addresses import QueueName
 from flowctl.model.cluster.fleet import (
     BLOCKED_LOOP,
     LONG_CALL,
     CallReport,
+    ExecutorReport,
     ForkReport,
     LongCall,
     QueueWait,
-    RunningTask,
+    TaskUsage,
 )
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
@@ -67,7 +68,8 @@ class WorkerSnapshot:
     memory_repeats: int = 0
     forks: ForkReport | None = None
     first_call_bytes: int = 0
-    running_tasks: tuple[RunningTask, ...] = ()
+    executors: tuple[ExecutorReport, ...] = ()
+    task_usage: tuple[TaskUsage, ...] = ()
 
 
 def snapshot(
@@ -98,7 +100,7 @@ def snapshot(
         memory_repeats=sum(side.count_memory_repeats(now) for side in pools),
         forks=pool.forks.report(pool.size),
         first_call_bytes=max(side.first_call_bytes(now) for side in pools),
-        running_tasks=_running_tasks(executors),
+        executors=tuple(map(_executor_report, executors)),
         is_assigned=assignment is not None,
         generation=assignment.processor.generation if assignment else 0,
         restarts=assignment.processor.restarts if assignment else 0,
@@ -114,14 +116,24 @@ def _blocking_line(pool: Pool, now: float) -> str:
     return ""
 
 
-def _running_tasks(executors: Iterable[Executor]) -> tuple[RunningTask, ...]:
-    """Return the executors by the socket that they run; one that runs several counts for none."""
-    pids: dict[SocketName, list[int]] = {}
-    for executor in executors:
-        sockets = {call.route.socket.name for call in executor.running_calls()}
-        if len(sockets) == 1:
-            pids.setdefault(sockets.pop(), []).append(executor.process.pid)
-    return tuple(RunningTask(socket=socket, pids=tuple(pids[socket])) for socket in sorted(pids))
+def _executor_report(executor: Executor) -> ExecutorReport:
+    process = executor.process
+    calls = executor.running_calls()
+    states = {Phase.READY: "busy" if calls else "idle", Phase.FORKING: "fork server"}
+    state = states.get(process.phase, process.phase.value)
+    if not calls:
+        return ExecutorReport(pid=process.pid, state=state)
+
+    oldest = calls[0]
+    return ExecutorReport(
+        pid=process.pid,
+        state=state,
+        calls=sum(len(call.members) or 1 for call in calls),
+        call_id=oldest.message.id,
+        socket=oldest.route.socket.name,
+        started_at=oldest.started_at,
+        line=oldest.line,
+    )
 
 
 def _long_calls(running: Iterable[ActiveCall], now: float) -> tuple[LongCall, ...]:
@@ -254,7 +266,8 @@ class StatusReporter:
                     memory_repeats=current.memory_repeats,
                     forks=current.forks,
                     first_call_bytes=current.first_call_bytes,
-                    running_tasks=current.running_tasks,
+                    task_usage=current.task_usage,
+                    executors=current.executors,
                 ),
             ),
         )

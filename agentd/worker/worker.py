@@ -712,7 +712,8 @@ class Worker:
         view = snapshot(pool, self._assignment, now, is_draining=is_draining, canaries=canaries)
         waits = self._long_waits()
         self._committer.check_waits(waits)
-        self._reporter.write(replace(view, queue_waits=waits), self._sides.report)
+        usage = self._stable.callbacks.usages.report(now)
+        self._reporter.write(replace(view, queue_waits=waits, task_usage=usage), self._sides.report)
 
     def _long_waits(self) -> tuple[QueueWait, ...]:
         before = self._clock.now() - timedelta(seconds=LONG_CALL)

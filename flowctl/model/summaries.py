@@ -240,6 +240,12 @@ class TaskLoad(Struct, frozen=True, kw_only=True):
     failed_runs: int = 0
     retrying: int = 0
     """Calls that wait for another attempt."""
+    cpu_seconds: float | None = None
+    """With that of child processes, in the same period as `failures`."""
+    peak_memory: int | None = None
+    """The most bytes that its calls had added to one executor and its child processes."""
+    is_cpu_estimated: bool = False
+    is_memory_estimated: bool = False
 
 
 class JoinRow(Struct, frozen=True):

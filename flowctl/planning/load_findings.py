@@ -50,10 +50,10 @@ def exceeded_memory(agent: Agent, workers: Iterable[Worker]) -> Iterator[Finding
 
 
 def _memory_by_task(workers: Iterable[Worker]) -> Counter[str]:
-    """Return the bytes by address; what no single running task uses counts for the processor."""
+    """Return the bytes by address; what no task has added counts for the processor."""
     used = Counter[str]()
     for worker in workers:
-        tasks = worker.call_report.running_tasks if worker.call_report else ()
+        tasks = (worker.call_report and worker.call_report.task_usage) or ()
         for task in tasks:
             used[address_of(worker.network, task.socket)] += task.memory
 

@@ -43,6 +43,8 @@ class Stand:
     calls_per_executor = 1
     batches: tuple[str, ...] = ()
     manager: Any = ExecutorManager
+    reports_usage = False
+    clock_type: Any = Still
 
     def __init__(self, folder: Path, executors: int = 1) -> None:
         self.folder = folder
@@ -54,7 +56,7 @@ class Stand:
         self.callbacks = ExecutorCallbacks(
             self.ended.extend, self.returned.extend, self.ready.append, self.broken.append
         )
-        self.clock = Still()
+        self.clock = self.clock_type()
         self.crew = self.manager(self.selector, self._make, self.callbacks, self.clock)
         self.callbacks = getattr(self.crew, "callbacks", self.callbacks)
         spec = processor("parse", calls_per_executor=self.calls_per_executor).spec
@@ -72,6 +74,7 @@ class Stand:
             self.memory,
         )
         head = {"kind": "code", "module": "", "code": self.code, "tasks": [self.task], "paths": []}
+        head["reports_usage"] = self.reports_usage
         if self.command:
             head |= {"kind": "command", "command": list(self.command)}
         process.send(Kind.SETUP, head | {"calls": self.calls_per_executor, "batches": self.batches})

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from agentd.execution.frames import Frame
@@ -12,6 +12,7 @@ from agentd.worker.call.routing import CallEnd
 from agentd.worker.call.streams import CREDITS
 from agentd.worker.commit.requests import CallRequest
 from agentd.worker.executors.process import ExecutorProcess
+from agentd.worker.executors.task_usage import TaskUsages
 from flowctl.base.clock import Clock
 from flowctl.model.calls.messages import Message
 
@@ -35,6 +36,8 @@ class ExecutorCallbacks:
     """This stream has values; if None, streams keep them until their calls end."""
     requested: Callable[[CallRequest], None] | None = None
     """A running call has a request; if None, requests are refused."""
+    usages: TaskUsages = field(default_factory=TaskUsages)
+    """Where the CPU time and memory of tasks are added."""
 
 
 class Executor(Protocol):

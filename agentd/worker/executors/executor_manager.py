@@ -29,6 +29,7 @@ from agentd.worker.executors.many_calls import ConcurrentExecutor
 from agentd.worker.executors.outcomes import cut_short, from_cancellation
 from agentd.worker.executors.pool import START_LIMIT, Pool
 from agentd.worker.executors.process import ExecutorProcess, Phase
+from agentd.worker.executors.usage_meter import UsageMeter
 from agentd.worker.intake.pace import (
     AHEAD_SECONDS,
     MeanDuration,
@@ -45,8 +46,8 @@ log = logging.getLogger(__name__)
 
 _LOADING = frozenset({Kind.READY, Kind.BROKEN, Kind.LOADED, Kind.FORKED})
 """The frames that report whether the code was loaded, or an executor was forked."""
+_FOR_MANAGER = _LOADING | {Kind.REQUEST, Kind.USAGE}
 _FAILED = Kind.FAILED
-_REQUEST = Kind.REQUEST
 _is_awaited = attrgetter("call.is_awaited")
 _sends = attrgetter("finished.outgoing")
 MAX_COLLECTED = 16
@@ -74,6 +75,8 @@ class ExecutorManager:
         self._clock = clock
         self._ended = EndedCalls()
         self._unflushed: set[Executor] = set()
+        self._meters: dict[Executor, UsageMeter] = {}
+        """Those of the executors that have loaded the code."""
 
     def set_pace(self, pace: MeanDuration) -> None:
         """Set the duration of calls, which decides how many an executor is given."""
@@ -178,6 +181,8 @@ class ExecutorManager:
         """End late calls and executors, adjust the pool, and reap processes outside `pools`."""
         self.end_late(limit)
         self._replace_oversized()
+        for meter in self._meters.values():
+            meter.sample_if_due(self._clock.monotonic())
         self._adjust_pool()
         reap_orphans({executor.process.pid for pool in (self.pool, *pools) for executor in pool})
 
@@ -221,6 +226,7 @@ class ExecutorManager:
         self.pool.forks.retire()
         for executor in self.pool:
             executor.process.kill()
+            self._end_meter(executor)
             self.pool.remove_dead(executor)
             executor.abandon()
 
@@ -250,10 +256,8 @@ class ExecutorManager:
     def _handle_frames(self, executor: Executor, frames: Sequence[Frame]) -> None:
         ended: list[EndedCall] = []
         for frame in frames:
-            if frame.kind in _LOADING:
-                self._on_loaded(executor, frame)
-            elif frame.kind is _REQUEST:
-                self._on_request(executor, frame.head)
+            if frame.kind in _FOR_MANAGER:
+                self._handle_own_frame(executor, frame)
             elif frame.kind is _FAILED and self._repeat_bystander(executor, frame):
                 pass
             elif ended_call := executor.handle_frame(frame):
@@ -269,9 +273,31 @@ class ExecutorManager:
         self.pool.stop_if_idle(executor)
 
         now = self._clock.monotonic()
+        if meter := self._meters.get(executor):
+            meter.add_ended(ended, now)
         self.recent.add([outcome.duration for _, outcome in ended], now)
         if not self._ended.add(ended, now) or not executor.calls:
             self._report_ended(now)
+
+    def _handle_own_frame(self, executor: Executor, frame: Frame) -> None:
+        if frame.kind in _LOADING:
+            self._on_loaded(executor, frame)
+        elif frame.kind is Kind.REQUEST:
+            self._on_request(executor, frame.head)
+        elif meter := self._meters.get(executor):
+            meter.add_report(frame.head)
+
+    def _begin_meter(self, executor: Executor) -> None:
+        meter = UsageMeter(executor, self._callbacks.usages, self._clock.monotonic())
+        self._meters[executor] = meter
+        executor.process.before_kill = lambda: meter.sample_last(self._clock.monotonic())
+
+    def _end_meter(self, executor: Executor) -> None:
+        """Count the rest of an executor that has ended, and was not reaped yet."""
+        executor.process.before_kill = None
+        if meter := self._meters.pop(executor, None):
+            meter.sample_last(self._clock.monotonic(), executor.process.memory.enforced_limit())
+            self._callbacks.usages.forget(meter)
 
     def _repeat_bystander(self, executor: Executor, frame: Frame) -> bool:
         """Run a failed call again if the interruption of another may be the cause."""
@@ -328,6 +354,7 @@ class ExecutorManager:
             process.memory.mark_loaded()
             process.reads_short_calls = bool(frame.head.get("short_calls"))
             self.pool.record_ready(process, self._clock.monotonic())
+            self._begin_meter(executor)
             self._callbacks.ready(frame.head)
 
     def _replace_oversized(self) -> None:
@@ -351,6 +378,7 @@ class ExecutorManager:
     def _on_exit(self, executor: Executor) -> None:
         process = executor.process
         process.finish_output()
+        self._end_meter(executor)
         status = self.pool.remove_dead(executor)
         calls_before_exit = list(executor.calls)
         executor.handle_exit(status)

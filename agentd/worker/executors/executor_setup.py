@@ -90,6 +90,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         "key_scopes": assignment.names.key_scopes,
         "overrides": _overrides(assignment),
         "memory_in_use": spec.memory,
+        "reports_usage": True,
         "output_cap": OUTPUT_CAP,
         "frame_cap": MAX_RESULT,
     }

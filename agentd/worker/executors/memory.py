@@ -83,6 +83,10 @@ class MemoryMonitor:
         self._refused = int(self.limit * _REFUSED)
         return True
 
+    def enforced_limit(self) -> int:
+        """Return the limit if the kernel has ended the executor for it, else 0; before `close`."""
+        return self.limit if self._group and self._group.has_exceeded() else 0
+
     def close(self) -> None:
         """Remove the control group of the executor, which has ended."""
         if self._group:

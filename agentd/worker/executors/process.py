@@ -79,6 +79,8 @@ class ExecutorProcess:
     """The number of its fork server; 0 if it has imported the code itself."""
     start_error = ""
     """Why it was not forked."""
+    before_kill: Callable[[], None] | None = None
+    """Takes the last measurement of its processes."""
 
     def __init__(self, number: int, launch: Launch, now: float, memory: int = 0) -> None:
         self.number = number
@@ -179,6 +181,8 @@ class ExecutorProcess:
 
     def kill(self) -> None:
         """Kill it with all processes it started."""
+        if self.before_kill:
+            self.before_kill()
         self._process.end()
 
     def release_gpus(self) -> bool:

@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 SELF = Path("/proc/self")
 # Positions in the result of `_stat_fields`.
+_CPU_TIMES = slice(11, 15)
 _START_TIME = 19
 _ARGUMENTS_START = 45
 _ARGUMENTS_END = 46
@@ -79,6 +80,12 @@ def children(pid: int) -> list[int]:
         for thread in Path(f"/proc/{pid}/task").iterdir():
             pids += map(int, _read(thread / "children").split())
     return pids
+
+
+def cpu_seconds(pid: int) -> float:
+    """Return the CPU time of a process, also a zombie, and of the children that it has reaped."""
+    # Workers need it: see `exists`.
+    return sum(map(int, _stat_fields(pid)[_CPU_TIMES])) / os.sysconf("SC_CLK_TCK")
 
 
 def memory(pid: int, *, is_proportional: bool = False) -> int:

@@ -193,13 +193,36 @@ class ForkReport(Struct, frozen=True, kw_only=True):
     """CPU time of each deploy."""
 
 
-class RunningTask(Struct, frozen=True, kw_only=True):
-    """The executors of a worker that run only calls of one socket now."""
+class TaskUsage(Struct, frozen=True, kw_only=True):
+    """What a task uses in the executors of a worker, with its child processes."""
 
     socket: SocketName
-    pids: tuple[int, ...]
+    cpu_seconds: float = 0.0
+    """It only grows, but begins at 0 again after the task was missing in a report."""
+    estimated_cpu_seconds: float = 0.0
+    """The part of `cpu_seconds` that was divided by time among tasks that shared an executor."""
     memory: int = 0
-    """Their memory with that of their child processes, which the agent adds."""
+    """What its calls have added to all executors, and is still in use."""
+    peak_memory: int = 0
+    """The most that it has recently had in one executor."""
+    is_memory_estimated: bool = False
+
+
+class ExecutorReport(Struct, frozen=True, kw_only=True):
+    """An executor or a fork server, with its oldest running call."""
+
+    pid: int
+    state: str
+    """`starting`, `idle`, `busy`, `retiring`, `interrupted`, `broken` or `fork server`."""
+    calls: int = 0
+    """The calls that it runs now; those of a batch count separately."""
+    call_id: str = ""
+    socket: SocketName = SocketName("")
+    started_at: datetime | None = None
+    line: str = ""
+    """Where the function of the call is; empty in its first seconds."""
+    memory: int | None = None
+    """With that of its child processes; the agent adds it."""
 
 
 class CallReport(Struct, frozen=True, kw_only=True):
@@ -218,8 +241,9 @@ class CallReport(Struct, frozen=True, kw_only=True):
     forks: ForkReport | None = None
     first_call_bytes: int = 0
     """The memory of an executor after one call, if `replace_after` keeps replacing them for it."""
-    running_tasks: tuple[RunningTask, ...] = ()
-    """The agent stores them only while its executors use more memory than it offers."""
+    task_usage: tuple[TaskUsage, ...] | None = None
+    executors: tuple[ExecutorReport, ...] | None = None
+    """Like `task_usage`, None if the worker or its agent is too old to report them."""
 
 
 class Worker(Record, frozen=True, kw_only=True):

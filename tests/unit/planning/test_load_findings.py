@@ -7,7 +7,7 @@ import pytest
 from flowctl.features.alerts.rules.alert_rules import DEFAULTS, sentence
 from flowctl.features.monitoring.jobs.alerts import agent_readings
 from flowctl.model.cluster.findings import Severity
-from flowctl.model.cluster.fleet import Agent, CallReport, Resources, RunningTask
+from flowctl.model.cluster.fleet import Agent, CallReport, Resources, TaskUsage
 from flowctl.model.networks.reservations import Offer
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.planning.load_findings import exceeded_memory, find_saturated, saturation
@@ -29,11 +29,11 @@ def using_cores(name: str, used: float, usable: float = 2.0, **fields: object) -
 
 def test_exceeded_memory_is_a_problem_with_the_tasks_that_use_most() -> None:
     tasks = (
-        RunningTask(socket="tasks.mail", pids=(2,), memory=GIB // 8),
-        RunningTask(socket="tasks.render", pids=(3, 4), memory=3 * GIB),
+        TaskUsage(socket="tasks.mail", memory=GIB // 8),
+        TaskUsage(socket="tasks.render", memory=3 * GIB),
     )
     workers = [
-        fleets.worker("tasks.deploy1", memory=4 * GIB, call_report=CallReport(running_tasks=tasks)),
+        fleets.worker("tasks.deploy1", memory=4 * GIB, call_report=CallReport(task_usage=tasks)),
         fleets.worker("leak.deploy1", memory=2 * GIB, network="preview"),
     ]
 

@@ -16,6 +16,7 @@ from datetime import datetime
 from flowctl.broker.base import Depth
 from flowctl.features.monitoring.jobs.call_counter import CallCounter
 from flowctl.features.monitoring.jobs.send_learner import SendLearner
+from flowctl.features.monitoring.jobs.task_usage import CpuCounter, memory_peaks
 from flowctl.features.monitoring.jobs.traffic import TrafficMeter
 from flowctl.model.addresses import QueueName, address_of, is_dead
 from flowctl.model.cluster.fleet import Agent, Worker
@@ -44,6 +45,7 @@ class Sampler:
         self._snapshots = snapshots
         self._meter = TrafficMeter(control)
         self._learner = SendLearner(control)
+        self._cpu = CpuCounter()
         self._call_counter = CallCounter(control, term, (self._meter, self._learner))
         self._last: dict[Series, tuple[float, float]] = {}
         """The value that was stored last, and its monotonic time."""
@@ -68,6 +70,7 @@ class Sampler:
             for (kind, name, metric), value in fresh.items()
         ] + self._meter.samples(now, snapshot.model, snapshot.depths)
         samples += self._learner.run(now, snapshot.model.sockets)
+        samples += self._cpu.samples(now, snapshot.fleet.workers) if is_complete else []
         if samples:
             self._control.store.scheduling.sample(samples)
         self._last |= {key: (value, moment) for key, value in fresh.items()}
@@ -90,6 +93,7 @@ class Sampler:
 
 def _all_values(snapshot: Snapshot) -> dict[Series, float]:
     values = fleet_values(snapshot.fleet) | queue_values(snapshot.depths)
+    values |= memory_peaks(snapshot.fleet)
     return values | network_values(snapshot.model.owners, snapshot.depths)
 
 

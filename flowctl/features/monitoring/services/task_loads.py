@@ -11,6 +11,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 
+from flowctl.features.monitoring.rules import task_usage
 from flowctl.features.monitoring.rules.live import SILENT, STALLED, PlugLive, ProcessorLive
 from flowctl.features.monitoring.services.card_numbers import CardMeter
 from flowctl.features.monitoring.services.flow_graphs import Reading, group_by
@@ -28,7 +29,7 @@ from flowctl.services.networks import networks
 from flowctl.services.object_names import scope
 
 RECENT = timedelta(minutes=5)
-"""The period of failures and percentiles."""
+"""The period of failures, percentiles, CPU time and peak memory."""
 _LONG_AGO = timedelta(hours=1)
 _DEEPEST = 20
 """Queues of a network whose samples are read back to `_LONG_AGO`.
@@ -74,6 +75,7 @@ class TaskMeter:
         # A call that fails outside a worker, as by a deadline, has a record but no sample.
         for row in control.store.traffic.recent_failures.failed(network, now - RECENT):
             traffic[row.socket].failed = max(traffic[row.socket].failed, row.calls)
+        usage = self._usage(control, topology, now)
         queues = _queues(topology, reading)
         waiting = Counter[str]()
         for name, queue in queues.items():
@@ -90,6 +92,7 @@ class TaskMeter:
             queued = [by_queue[queue] for queue in arrivals.get(socket.name, ())]
             held = [Arrival(wait.oldest_at) for wait in numbers.waits if wait.oldest_at]
             oldest = min([*queued, *held], default=None)
+            used = usage.get(socket.queue, task_usage.UNKNOWN)
             p50, p95 = percentiles(recent.durations, (50, 95))
             yield TaskLoad(
                 network=network,
@@ -110,7 +113,17 @@ class TaskMeter:
                 failed_attempts=numbers.failed_attempts,
                 failed_runs=numbers.failed_runs,
                 retrying=numbers.retrying,
+                **used._asdict(),
             )
+
+    def _usage(
+        self, control: Control, topology: Topology, now: datetime
+    ) -> dict[str, task_usage.Usage]:
+        """Return the recent CPU time and memory by the queues of sockets."""
+        queues = [socket.queue for socket in topology.sockets]
+        samples = self._samples.read(control, "queue", queues, task_usage.METRICS, now - RECENT)
+        by_queue = group_by(samples, lambda sample: sample.object)
+        return {queue: task_usage.total(of_queue) for queue, of_queue in by_queue.items()}
 
 
 def _is_unused_default(task: TaskLoad) -> bool:

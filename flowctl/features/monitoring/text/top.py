@@ -72,6 +72,25 @@ def _share_percent(task: TaskLoad) -> float | None:
     return None if task.share is None else round(100 * task.share, 1)
 
 
+def _usage(task: TaskLoad, text: str, *, is_estimated: bool) -> str:
+    if task.cpu_seconds is None:
+        return "?" if task.p50 or task.share else NOTHING
+    return f"~{text}" if is_estimated else text
+
+
+def _cpu(task: TaskLoad) -> str:
+    text = duration(task.cpu_seconds) if (task.cpu_seconds or 0.0) >= _LEAST_CPU else "<0.1s"
+    return _usage(task, text, is_estimated=task.is_cpu_estimated)
+
+
+def _memory(task: TaskLoad) -> str:
+    text = size(task.peak_memory) if task.peak_memory else "<1 MiB"
+    return _usage(task, text, is_estimated=task.is_memory_estimated)
+
+
+_LEAST_CPU = 0.1
+"""Executors report less CPU time only with a later call."""
+_ESTIMATES = "~ estimated: tasks shared an executor, or an older worker has not measured its calls"
 _RETRYING = Field("retrying", show=number, right=True, wide=True, title="RETRY")
 TASKS = (
     Field("name", title="TASK"),
@@ -82,6 +101,8 @@ TASKS = (
     Field("waiting", show=number, right=True, title="WAIT"),
     Field("oldest_seconds", right=True, title="AGE", text=_oldest),
     Field("share_percent", _share_percent, _percent, right=True, title="TIME"),
+    Field("cpu_seconds", right=True, title="CPU", text=_cpu),
+    Field("peak_memory", right=True, title="MEM", text=_memory),
     Field("dead", show=number, right=True),
     Field("verdict"),
     Field("network"),
@@ -92,6 +113,8 @@ TASKS = (
     Field("failed_attempts", show=number, right=True, wide=True),
     Field("failed_runs", show=number, right=True, wide=True),
     _RETRYING,
+    Field("is_cpu_estimated", wide=True),
+    Field("is_memory_estimated", wide=True),
 )
 """Narrow screens lose the last columns, so the figures come first."""
 
@@ -103,7 +126,9 @@ def task_loads(values: Iterable[TaskLoad], now: datetime) -> Table:
     if any(task.is_failing and task.retrying for task in tasks):
         fields.remove(_RETRYING)
         fields.insert(3, replace(_RETRYING, wide=False))  # beside the failures
-    return build("tasks", fields, tasks, now)
+
+    has_estimates = any(task.is_cpu_estimated or task.is_memory_estimated for task in tasks)
+    return build("tasks", fields, tasks, now, footer=_ESTIMATES if has_estimates else "")
 
 
 def _address(load: ProcessorLoad) -> str:

@@ -7,6 +7,8 @@ from datetime import datetime
 from functools import partial
 from typing import Any
 
+from msgspec.structs import replace
+
 from flowctl.base.text.formatting import NOTHING, age, percent, size
 from flowctl.model.cluster.extensions import HostExtension
 from flowctl.model.cluster.fleet import Agent, Deployment, Node, Worker
@@ -20,6 +22,7 @@ from flowctl.output.render.basics.table import (
     short,
     to_document,
 )
+from flowctl.output.render.cluster.executors import executors
 from flowctl.output.render.networks.flow_tables import properties
 
 
@@ -205,7 +208,10 @@ def deployment_sheet(deployment: Deployment, own: Sequence[Worker], now: datetim
 
 def worker_sheet(worker: Worker, now: datetime) -> Sheet:
     """Return everything about one worker."""
-    return _sheet("worker", WORKERS, worker, now)
+    table = executors([worker], now)
+    sheet = _sheet("worker", WORKERS, worker, now, ("Executors", table))
+    notes = [("note", table.footer)] if table.footer else []
+    return replace(sheet, properties=(*sheet.properties, *notes))
 
 
 def _sheet(

@@ -1,0 +1,146 @@
+"""Measures the CPU time and memory that each task uses in this process, and reports them.
+
+Only this process knows when one short call ends and the next begins. To spare short calls, the
+counters of the kernel are read only when the task changes or `READ_INTERVAL` has passed, and the
+memory only after page faults. The worker adds what it sees from outside, such as programs that
+still run (`worker/executors/usage_meter.py`).
+
+The head of a USAGE frame has three numbers for each socket, all since the previous frame: the CPU
+seconds, the bytes by which the memory has grown, and the highest growth in between.
+"""
+
+from __future__ import annotations
+
+import mmap
+from _thread import allocate_lock
+from collections.abc import Iterator
+from contextlib import contextmanager
+from time import perf_counter
+
+from . import system
+from .process import present_peak, private_memory, take_excess_memory
+from .values import encode
+from .wire import USAGE, Wire
+
+READ_INTERVAL = 0.002
+_SHORTEST_PROGRAM = 0.0003
+"""Seconds within which no program is started and ends."""
+_PEAK_FAULTS = 128
+"""Page faults from which the peak is read; fewer and large pages take `READ_INTERVAL`."""
+_REPORTED_SECONDS = 0.02
+_REPORTED_BYTES = 1 << 20
+_REPORT_INTERVAL = 2.0
+"""A frame is sent after so much CPU time or memory, or else after so many seconds."""
+
+
+class Tally:
+    """What the tasks have used since the last frame; any thread may add to it."""
+
+    def __init__(self, wire: Wire, *, is_shared: bool) -> None:
+        self._wire = wire
+        self._is_shared = is_shared
+        self.lock = allocate_lock()
+        """Held for `add` if several threads measure."""
+        self._used: dict[str, list[float]] = {}
+        self._seconds = 0.0
+        self._due = 0.0
+        self._has_grown = False
+        """What a call has added may be freed after its end, and that causes no page fault."""
+        self._memory = private_memory()
+        take_excess_memory()
+
+    def add(self, socket: str, seconds: float, faults: int, program_bytes: int = 0) -> None:
+        """Add what a task has just used; `program_bytes` is the peak of a program that it ran."""
+        used = self._used.get(socket) or self._used.setdefault(socket, [0.0, 0, 0])
+        used[0] += seconds
+        self._seconds += seconds
+
+        if faults or self._has_grown or program_bytes:
+            growth, peak = self._read_memory(seconds, faults)
+            used[2] = max(used[2], used[1] + peak, used[1] + program_bytes)
+            used[1] += growth
+            if max(used[2], -used[1]) >= _REPORTED_BYTES:
+                self._due = 0.0
+
+        if self._seconds >= _REPORTED_SECONDS or perf_counter() >= self._due:
+            self.send()
+
+    def _read_memory(self, seconds: float, faults: int) -> tuple[int, int]:
+        """Return the growth since the last reading, and the highest growth in between."""
+        growth = peak = private_memory() - self._memory
+        if faults >= _PEAK_FAULTS or (faults and seconds >= READ_INTERVAL):
+            peak += take_excess_memory()
+
+        if self._is_shared:  # more than the pages that this thread has touched is of other threads
+            growth = min(growth, faults * mmap.PAGESIZE)
+            peak = min(peak, faults * mmap.PAGESIZE)
+
+        self._memory += growth
+        self._has_grown = growth > 0
+        return growth, peak
+
+    def send(self) -> None:
+        """Send what was added, if anything."""
+        if self._used:
+            self._wire.send(USAGE, encode(self._used))
+        self._used = {}
+        self._seconds = 0.0
+        self._due = perf_counter() + _REPORT_INTERVAL
+
+
+class ProcessMeter:
+    """Measures an executor that runs one call at a time, with its threads and ended programs."""
+
+    is_on = False
+
+    @contextmanager
+    def measuring(self, wire: Wire) -> Iterator[None]:
+        """Measure the calls of this block, and report the rest at its end."""
+        self._tally = Tally(wire, is_shared=False)
+        self._socket = ""
+        self._read_at = perf_counter()
+        self._seconds = 0.0
+        self._faults = 0
+        self._programs = system.resource.getrusage(system.resource.RUSAGE_CHILDREN)
+        self.is_on = True
+
+        yield
+
+        self._read(perf_counter())
+        self._tally.send()
+
+    def begin(self, socket: str) -> None:
+        """Count for the task of a socket from now on."""
+        if socket != self._socket:
+            self._read(perf_counter())
+            self._socket = socket
+
+    def end(self, now: float) -> None:
+        """Count a call that ends `now`, unless that can wait."""
+        if now - self._read_at >= READ_INTERVAL:
+            self._read(now)
+
+    def _read(self, now: float) -> None:
+        resource = system.resource
+        own = resource.getrusage(resource.RUSAGE_SELF)
+        total = own.ru_utime + own.ru_stime
+        seconds = total - self._seconds
+        faults = own.ru_minflt - self._faults
+        self._seconds = total
+        self._faults += faults
+
+        program_bytes = 0
+        if now - self._read_at >= _SHORTEST_PROGRAM:
+            before = self._programs
+            self._programs = programs = resource.getrusage(resource.RUSAGE_CHILDREN)
+            seconds += programs.ru_utime + programs.ru_stime - before.ru_utime - before.ru_stime
+            # The kernel keeps only the largest peak, which may include the pages of this process.
+            if programs.ru_maxrss > before.ru_maxrss:
+                program_bytes = max(0, (programs.ru_maxrss << 10) - present_peak())
+
+        self._read_at = now
+        if self._socket:
+            self._tally.add(self._socket, seconds, faults, program_bytes)
+
+
+meter = ProcessMeter()

@@ -1,0 +1,85 @@
+"""Turns the reports of workers into samples of each task, which outlast the workers."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from datetime import datetime
+
+from flowctl.features.monitoring.rules.stalls import REPORTING
+from flowctl.features.monitoring.rules.task_usage import CPU, ESTIMATED_CPU, ESTIMATED_PEAK, PEAK
+from flowctl.model.addresses import queue_of
+from flowctl.model.cluster.fleet import TaskUsage, Worker
+from flowctl.model.cluster.placement import Fleet
+from flowctl.model.cluster.reports import Sample
+
+
+class CpuCounter:
+    """The CPU time that workers have last reported, while this scheduler leads."""
+
+    def __init__(self) -> None:
+        self._last: dict[tuple[str, int], dict[str, TaskUsage]] | None = None
+        """By agent and process, and then by socket."""
+
+    def samples(self, now: datetime, workers: Sequence[Worker]) -> list[Sample]:
+        """Return the CPU time of each task since the last call."""
+        before = self._last
+        self._last = {
+            _process(worker): _by_socket(worker, (before or {}).get(_process(worker), {}))
+            for worker in workers
+        }
+        if before is None:  # an earlier leader may have counted it
+            return []
+
+        seconds = defaultdict[tuple[str, str], float](float)
+        for worker, task, is_partial in _reported(workers):
+            last = before.get(_process(worker), {}).get(task.socket)
+            if last is None or last.cpu_seconds > task.cpu_seconds:
+                last = TaskUsage(socket=task.socket)
+
+            used = task.cpu_seconds - last.cpu_seconds
+            estimated = task.estimated_cpu_seconds - last.estimated_cpu_seconds
+            queue = queue_of(worker.network, task.socket)
+            seconds[queue, CPU] += used
+            seconds[queue, ESTIMATED_CPU] += used if is_partial else estimated
+
+        return [
+            Sample(at=now, kind="queue", object=queue, metric=metric, value=round(value, 3))
+            for (queue, metric), value in seconds.items()
+            if value > 0
+        ]
+
+
+def _process(worker: Worker) -> tuple[str, int]:
+    return worker.agent, worker.pid
+
+
+def _by_socket(worker: Worker, before: dict[str, TaskUsage]) -> dict[str, TaskUsage]:
+    """Return the tasks of a worker; after a restart of its agent, its report is briefly missing."""
+    tasks = worker.call_report.task_usage if worker.call_report else None
+    return before if tasks is None else {task.socket: task for task in tasks}
+
+
+def memory_peaks(fleet: Fleet) -> dict[tuple[str, str, str], float]:
+    """Return the recent peak of each task, by kind, object and metric."""
+    agents = {agent.name for agent in fleet.agents if agent.status in REPORTING}
+    workers = [worker for worker in fleet.workers if worker.agent in agents]
+
+    peaks: dict[tuple[str, str, str], float] = {}
+    for worker, task, is_partial in _reported(workers):
+        metric = ESTIMATED_PEAK if task.is_memory_estimated or is_partial else PEAK
+        series = "queue", queue_of(worker.network, task.socket), metric
+        peaks[series] = max(peaks.get(series, 0), task.peak_memory)
+    return peaks
+
+
+def _reported(workers: Sequence[Worker]) -> Iterator[tuple[Worker, TaskUsage, bool]]:
+    """Yield each task of each worker, and whether another worker is too old to measure it."""
+    unmeasured = {
+        (worker.network, worker.processor)
+        for worker in workers
+        if worker.call_report and worker.call_report.task_usage is None
+    }
+    for worker in workers:
+        for task in (worker.call_report and worker.call_report.task_usage) or ():
+            yield worker, task, (worker.network, worker.processor) in unmeasured

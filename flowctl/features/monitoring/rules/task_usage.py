@@ -1,0 +1,48 @@
+"""The samples of the CPU time and memory of a task; their object is the queue of its socket."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import NamedTuple
+
+from flowctl.model.cluster.reports import Sample
+
+CPU = "cpu_seconds"
+ESTIMATED_CPU = "estimated_cpu_seconds"
+"""Both count the time since the previous sample; the second is a part of the first."""
+PEAK = "peak_memory"
+ESTIMATED_PEAK = "estimated_peak_memory"
+"""Levels in bytes, of which a task has one or the other."""
+METRICS = (CPU, ESTIMATED_CPU, PEAK, ESTIMATED_PEAK)
+_TOLERATED = 0.1
+"""The estimated part of the CPU time up to which the whole counts as measured."""
+
+
+class Usage(NamedTuple):
+    """These fields of `TaskLoad`."""
+
+    cpu_seconds: float | None
+    peak_memory: int | None
+    is_cpu_estimated: bool
+    is_memory_estimated: bool
+
+
+UNKNOWN = Usage(None, None, is_cpu_estimated=False, is_memory_estimated=False)
+
+
+def total(samples: Iterable[Sample]) -> Usage:
+    """Return the usage of a task in the period of its samples."""
+    values = defaultdict[str, list[float]](list)
+    for sample in samples:
+        values[sample.metric].append(sample.value)
+
+    cpu_seconds = sum(values[CPU])
+    measured_peak = max(values[PEAK], default=0.0)
+    estimated_peak = max(values[ESTIMATED_PEAK], default=0.0)
+    return Usage(
+        cpu_seconds=round(cpu_seconds, 3),
+        peak_memory=int(max(measured_peak, estimated_peak)),
+        is_cpu_estimated=sum(values[ESTIMATED_CPU]) > _TOLERATED * cpu_seconds,
+        is_memory_estimated=estimated_peak > measured_peak,
+    )
