@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 import threading
+import time
 from collections.abc import Iterable, Mapping, Sequence
 
 from flowctl.broker.base import Broker, Depth, QueueSpec
@@ -30,6 +31,8 @@ SOON, LONGEST = 1.0, 5.0
 """
 RETRY_DELAY = 30.0
 """Seconds until the next attempt to replace a queue."""
+QUIET = 1.0
+"""Seconds for which a queue of RabbitMQ must receive nothing before it is deleted."""
 
 _ROUNDS = 10
 
@@ -237,7 +240,7 @@ def replace_queue(
 
     The embedded broker deletes a queue in one step only if it holds no messages. RabbitMQ has no
     such step and does not report unacknowledged messages of others: there a queue is replaced only
-    while its processor has no workers, it has no consumers and nothing arrives.
+    while its processor has no workers, it has no consumers and nothing has arrived for `QUIET`.
 
     Raises:
         QueueMismatch: it is in use; no message was lost.
@@ -248,6 +251,9 @@ def replace_queue(
     broker.move(spec.name, aside_queue(spec.name))  # without the locks, as it may take long
     locks = locks or PublishLocks()
     with locks.outbox, locks.timers:
+        if not atomic:
+            _require_quiet(broker, spec.name)
+
         for _ in range(_ROUNDS):
             moved = broker.move(spec.name, aside_queue(spec.name))
             # Without an atomic delete, a queue counts as quiet after a round without arrivals.
@@ -256,6 +262,16 @@ def replace_queue(
             if broker.delete(spec.name, if_empty=True) and _is_declared(broker, spec):
                 return
     raise in_use(spec.name)
+
+
+def _require_quiet(broker: Broker, name: QueueName) -> None:
+    """Raise `QueueMismatch` if a sender is active: the deletion could take its next message."""
+    # Emptied first, because a full queue would refuse the sender and so look quiet.
+    broker.move(name, aside_queue(name))
+    time.sleep(QUIET)  # noqa: TID251 - rare and short, so a shutdown can wait
+
+    if _depth(broker, name).ready:
+        raise in_use(name)
 
 
 def unfinished_replacements(broker: Broker, names: Iterable[QueueName]) -> set[QueueName]:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import threading
 import uuid
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -66,3 +68,26 @@ def test_a_queue_with_consumers_is_left_alone(broker: Broker, queue: str) -> Non
     assert unfinished_replacements(broker, [queue]) == set()
     # What its consumer held comes back a moment after it has gone.
     until(lambda: ids(broker, queue) == sorted(f"c{n}" for n in range(20)), "all are there")
+
+
+def test_a_queue_with_a_steady_sender_is_left_alone(broker: Broker, queue: str) -> None:
+    accepted = ids(broker, queue)
+    stop = threading.Event()
+
+    def send() -> None:
+        while not stop.wait(0.2):
+            message = Message(id=CallId(uuid.uuid4().hex), run_id=RunId("r"), body=b"1")
+            broker.publish([Outgoing(queue=queue, message=message)])
+            accepted.append(message.id)
+
+    with ThreadPoolExecutor(1) as pool:
+        sender = pool.submit(send)
+        try:
+            with pytest.raises(QueueMismatch, match="in use"):
+                replace_queue(broker, QueueSpec(name=queue, max_length=1000), atomic=False)
+        finally:
+            stop.set()
+        sender.result()
+
+    until(lambda: restore_messages(broker, queue), "all is back")
+    until(lambda: ids(broker, queue) == sorted(accepted), "all are there")

@@ -69,7 +69,8 @@ def test_a_queue_that_is_worked_on_is_not_replaced(broker):
     assert sorted(ids(broker)) == ["c0", "c1"]
 
 
-def test_replacement_without_atomic_delete_requires_no_consumers(broker):
+def test_replacement_without_atomic_delete_requires_no_consumers(broker, monkeypatch):
+    monkeypatch.setattr("schedulerd.queues.queues.QUIET", 0.0)
     fill(broker, 0)
     subscription = broker.consume([OLD.name], prefetch=1, on_delivery=lambda _: None)
     until(lambda: broker.depth([OLD.name])[OLD.name].consumers, "a consumer")
