@@ -55,6 +55,18 @@ def test_a_new_network_ends_the_rights_and_its_plan_names_them(control: Control)
     assert valid_in(control, "mail") == ["both"]
 
 
+def test_a_plan_names_what_is_inherited_also_without_accounts(tmp_path: Path) -> None:
+    with home(tmp_path) as made:
+        control = made.control.for_user("cli")
+        assert create(control) == ""
+
+        networks.delete(control, "shop")
+        planned = recipes.plan(control, recipe_reading.from_values(shop(["parse"]), "t"))
+        (warning,) = planned.warnings
+        assert "the new one gets its keys, and the messages" in warning
+        assert planned.informative == (warning,), "--strict accepts it"
+
+
 def test_undo_returns_a_network_with_its_rights(control: Control) -> None:
     undo.undo(control)
     assert create(control, "other") == ""

@@ -36,10 +36,24 @@ def warnings(control: Control, network: str) -> list[str]:
     ):
         notes.append(
             f"users of this network will not read the records of the deleted network {network}, "
-            "but they get its keys, and the messages that it has left in queues and in the trash "
-            f"(flowctl queue ls -n {network})"
+            f"but they get {_left_behind(network)}"
         )
     return notes
+
+
+def notices(control: Control, network: str) -> list[str]:
+    """Return what a new network inherits where no rights are involved; `--strict` accepts that."""
+    is_reused = not control.limits() and control.store.flows.has_deleted_records(network)
+    if not is_reused or _has_logins(control):
+        return []
+    return [f"an earlier {network} was deleted, and the new one gets {_left_behind(network)}"]
+
+
+def _left_behind(network: str) -> str:
+    return (
+        "its keys, and the messages that it has left in queues and in the trash "
+        f"(flowctl queue ls -n {network})"
+    )
 
 
 def _has_logins(control: Control) -> bool:

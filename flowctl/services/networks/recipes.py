@@ -188,6 +188,9 @@ def plan(
         warns=warns,
     )
     spec, state_notes = _with_kept_state(control, recipe, files.spec, stored, origin)
+    if stored is None and origin is not Origin.VERSION:
+        state_notes = [*state_notes, *former_rights.notices(control, spec.name)]
+
     spec, page_notes = _with_kept_pages(recipe, spec, stored, origin)
     notes = [*state_notes, *page_notes]
     changes = msgspec.structs.replace(diff(stored, spec), names=dict(names))

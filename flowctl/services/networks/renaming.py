@@ -74,7 +74,7 @@ def rename_network(control: Control, old: str, new: str) -> str:
     control.may_write(Right.DEVELOP, old, new)
     _check_name(new)
     environment_plans.check_renaming(control, old, new)
-    notes = former_rights.warnings(control, new)
+    notes = former_rights.warnings(control, new) + former_rights.notices(control, new)
     former_rights.end(control, new)
     _carry_out(control, new, "network", old, new)
     notes.append(accounts.follow_network(control, new))
