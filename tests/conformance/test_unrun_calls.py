@@ -613,7 +613,7 @@ def test_waiting_ends_when_nothing_is_queued_or_on_record(control: Control) -> N
         pending.wait(control, 60)
     with pytest.raises(NotFound):
         run.check()
-    with pytest.raises(Refused, match="no result will come"):
+    with pytest.raises(Refused, match="no result will come; the run may have succeeded"):
         run.check()
 
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from functools import partial
 from math import inf
 
-from flowctl.base.text.formatting import plural
+from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import Denied, NotFound, Refused
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.call_events import LOST_START
@@ -15,6 +15,7 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import CallId
+from flowctl.model.networks.flow import Track
 from flowctl.model.states import CallStatus
 from flowctl.portable.tasks.run_summaries import Parts
 from flowctl.services.calls import remedies, run_states, run_summaries
@@ -109,12 +110,25 @@ class RunProgress:
         try:
             answer = self._missing.outcome(self._control)
         except NotFound as error:
-            raise Refused(error.message, remedy=error.remedy) from error
+            raise self._unknown_outcome(error) from error
         if answer is None:
             self._stall.check_call(self._name)
             raise unrecorded
         outcome = f"over: 1 call {answer.status}"
         return ConditionState(True, self._sentence(outcome, answer.failure))
+
+    def _unknown_outcome(self, missing: NotFound) -> Refused:
+        """Return the error for a run that has left neither a record nor a message."""
+        processors = self._control.store.flows.processors()
+        untracked = [known.name for known in processors if known.spec.track is not Track.ALL]
+        if not untracked:
+            return Refused(missing.message, remedy=missing.remedy)
+
+        return Refused(
+            f"{missing.message}; the run may have succeeded, "
+            f"because successful calls of {first_of(untracked)} are not recorded",
+            remedy="to wait for a run, set `track: all` for the processor of its first task",
+        )
 
     def _describe_end(self, state: RunState) -> str:
         if state.status is RunStatus.DONE:
