@@ -13,11 +13,14 @@ from __future__ import annotations
 
 import json
 import sys
+from collections.abc import Iterator
 from contextlib import nullcontext
 from traceback import walk_stack
 from typing import Any
 
 from celery import Celery, _state
+from celery.canvas import Signature
+from celery.utils.functional import _regen
 from msgspec import structs
 
 from flowctl.celery import probes
@@ -55,11 +58,41 @@ def _calling_application() -> Any:
     return None
 
 
-def _counting_application(app: Any) -> Any:
-    """Return the application that stores the size of the chord whose part `app` is sending."""
+def _check_chord(app: Any, message: TaskMessage, network: str) -> None:
+    """Check a task that `app` may be sending for a chord; with the first, check all known parts."""
     frames = (frame for frame, _ in walk_stack(sys._getframe()))  # noqa: SLF001
     groups = (frame for frame in frames if frame.f_code.co_qualname == "group._apply_tasks")
-    return next((frame.f_locals["app"] for frame in groups), app)
+    variables = next((frame.f_locals for frame in groups), {"app": app})
+
+    # Of a chain in the header, only the last step names the chord.
+    if "chord" not in message.value[CELERY] and variables.get("chord_obj") is None:
+        return
+
+    # The application of the header stores the size of the chord.
+    chord_network = CLUSTER.network(variables["app"])
+    _refuse_other_network(message.task, network, chord_network)
+
+    if variables.get("task_index") == 0:
+        for owner, name in dict.fromkeys(_first_tasks(variables["self"])):
+            if owner is not None and uses_flowctl(owner):
+                _refuse_other_network(name, CLUSTER.network(owner, name), chord_network)
+
+
+def _first_tasks(signature: Any) -> Iterator[tuple[Any, str]]:
+    """Yield the application and the name of each task that the send of a signature publishes."""
+    if not signature.get("subtask_type"):
+        task = getattr(signature, "_type", None)
+        yield getattr(signature if task is None else task, "app", None), signature["task"]
+        return
+
+    parts = getattr(signature, "tasks", ())
+    if isinstance(parts, _regen):  # a generator must stay lazy
+        return
+    if isinstance(parts, Signature):  # the header of an inner chord
+        parts = [parts]
+
+    for part in parts[:1] if signature["subtask_type"] == "chain" else parts:
+        yield from _first_tasks(part)
 
 
 def _refuse_other_network(task: str, network: str, chord_network: str) -> None:
@@ -137,9 +170,8 @@ class Channel(channel.Channel):
         entry = message.value[CELERY]
         socket = CLUSTER.socket(app, message.queue, message.task)
         delay = message.delay()
-        if "chord" in entry and isinstance(app.backend, RecordBackend):
-            chord_network = CLUSTER.network(_counting_application(app))
-            _refuse_other_network(message.task, socket.network, chord_network)
+        if ("chord" in entry or "chain" in entry) and isinstance(app.backend, RecordBackend):
+            _check_chord(app, message, socket.network)
         payload = Payload(_encode(message.value).encode(), ARGUMENTS)
         (payload,) = calls.sendable(control, socket.network, [payload], socket.name)
         root = entry.get("root_id")

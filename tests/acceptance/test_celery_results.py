@@ -20,6 +20,7 @@ from flowctl.celery.cluster import CLUSTER
 from flowctl.client import applications
 from flowctl.errors import Refused
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.services.calls import calls as calls_service
 from tests.support.cluster import TIMEOUT, until
 from tests.support.cluster_fixtures import start_cluster
 
@@ -274,9 +275,17 @@ def test_two_applications_in_one_process_keep_their_networks(apply: Callable[...
     def add_of_right(x, y):
         return x + y
 
-    mixed = [part, add_of_right.s(3, 4)]
-    with pytest.raises(Refused, match="network right, so it cannot be part of a chord of left"):
-        chord(mixed, left.signature(f"{MODULE}.total"), app=left).delay()
+    for header in (
+        [part.clone(), add_of_right.s(3, 4)],
+        [part.clone(), add_of_right.s(3, 4) | add_of_right.s(5)],
+        [part.clone() | left.signature(f"{MODULE}.add", (5,)), add_of_right.s(3, 4)],
+    ):
+        mixed = chord(header, left.signature(f"{MODULE}.total"), app=left)
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(calls_service, "sendable", lambda *_: pytest.fail("a part was sent"))
+            with pytest.raises(Refused, match="right, so it cannot be part of a chord of left"):
+                mixed.delay()
+
     with pytest.MonkeyPatch.context() as patch:  # as if only the other application had the task
         patch.setattr(
             applications, "_networks_with_task", lambda _all, task, _home: ["right"] if task else []
