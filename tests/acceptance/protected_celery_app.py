@@ -32,6 +32,11 @@ def connect(self, host, password):
 
 
 @app.task
+def count_keys(**keys):
+    return len(keys)
+
+
+@app.task
 def name_host():
     return "router"
 

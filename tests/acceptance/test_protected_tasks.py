@@ -142,6 +142,14 @@ def leaks(places):
     return payload_markers.leaks(places, {"the password": MARK})
 
 
+def test_many_small_arguments_of_a_celery_task_stay_hidden(cluster, devices):
+    keys = {f"key{number}": "x" * 20_000 for number in range(60)}
+    result = devices.count_keys.apply_async(kwargs=keys, kwargsrepr="{keys}")
+    assert result.get(TIMEOUT) == len(keys)
+
+    assert cluster.json("show", "call", result.id.replace("-", ""))["input"] == "() {keys}"
+
+
 def test_arguments_of_celery_tasks_stay_hidden(cluster, devices):
     hidden = {"kwargs": {"password": MARK}, "kwargsrepr": "{'password': '...'}"}
     devices.connect.apply_async(("a",), **hidden).get(TIMEOUT)

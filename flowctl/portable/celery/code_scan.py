@@ -37,7 +37,9 @@ class _Feature(NamedTuple):
 
 _REDELIVERED = "redelivered"
 """The key of `delivery_info` by which a task may guard against a second run."""
+_REPR_HEADER = "argsrepr in headers"
 _FEATURES = {
+    _REPR_HEADER: _Feature(f"^{_REPR_HEADER}$"),
     "revoke or purge in tasks": _Feature(
         r"(?:\.revoke|\bcontrol\.purge)\(", decorator=r"\b(?:shared_)?task$"
     ),
@@ -212,7 +214,7 @@ def _uses_in_functions(module: ast.Module, decorator: str) -> Iterator[str]:
 
 
 def _uses(code: ast.AST) -> Iterator[str]:
-    """Yield the imported names, the calls with the names of their keywords, and `_REDELIVERED`.
+    """Yield the imported names, the calls with the names of their keywords, and two features.
 
     >>> list(_uses(ast.parse("from kombu import Queue as Q; app.connection(url, ssl=True)")))
     ['from kombu import Queue', 'app.connection(ssl=)']
@@ -225,6 +227,19 @@ def _uses(code: ast.AST) -> Iterator[str]:
             yield f"{_dotted_name(node.func)}({keywords})"
         elif isinstance(node, ast.Constant) and node.value == _REDELIVERED:
             yield _REDELIVERED
+        elif _sets_repr_header(node):
+            yield _REPR_HEADER
+
+
+def _sets_repr_header(node: ast.AST) -> bool:
+    """Return whether code is like `headers["argsrepr"] = ...` or `headers={"argsrepr": ...}`."""
+    if isinstance(node, ast.Subscript) and isinstance(node.ctx, ast.Store):
+        name = _dotted_name(node.value)
+    else:
+        name = (node.arg or "") if isinstance(node, ast.keyword) else ""
+
+    keys = (part.value for part in ast.walk(node) if isinstance(part, ast.Constant))
+    return name.endswith("headers") and any(key in ("argsrepr", "kwargsrepr") for key in keys)
 
 
 def _dotted_name(node: ast.expr) -> str:

@@ -27,6 +27,7 @@ from flowctl.portable.celery.messages import (
 )
 from flowctl.portable.celery.names import priority_of, socket_of
 from flowctl.portable.formats import json_values
+from flowctl.portable.formats.references import LARGE
 from flowctl.portable.tasks.durations import to_delay
 
 JSON = "application/json"
@@ -164,17 +165,39 @@ def _input(
     body = message["body"]
     parts = _strict_json(body) if message["content-type"] == JSON else None
     if parts is None or CELERY in parts[1] or REST in parts[1]:
-        entry["body"] = encode_body(message["content-type"], message["content-encoding"], body)
-        for name in entry.keys() & {"argsrepr", "kwargsrepr"}:
-            entry[name] = entry[name].encode(errors="backslashreplace").decode()
-        return {CELERY: entry}
+        return _with_encoded_body(message, entry)
+
     args, kwargs, canvas = parts
+    of_headers = dict(entry) if STAND_IN in entry else None
     entry.update((name, part) for name, part in canvas.items() if part is not None)
     if len(body) < _SHORT:
         for name, value in (("argsrepr", tuple(args)), ("kwargsrepr", kwargs)):
             if entry.get(name) == repr(value):
                 del entry[name]
-    return pack_arguments(args, kwargs, parameters, entry)
+
+    value = pack_arguments(args, kwargs, parameters, entry)
+    # The message must keep the stand-in, or records would show the stored arguments.
+    if of_headers and len(body) >= _SHORT and _is_stored_whole(value):
+        return _with_encoded_body(message, of_headers)
+    return value
+
+
+def _with_encoded_body(message: dict[str, Any], entry: dict[str, Any]) -> dict[str, Any]:
+    """Return the input in which arguments and canvas are one text."""
+    kind, encoding = message["content-type"], message["content-encoding"]
+    entry["body"] = encode_body(kind, encoding, message["body"])
+
+    for name in entry.keys() & {"argsrepr", "kwargsrepr"}:
+        entry[name] = entry[name].encode(errors="backslashreplace").decode()
+    return {CELERY: entry}
+
+
+def _is_stored_whole(value: dict[str, Any]) -> bool:
+    """Return whether an input is so large that its message would have only a reference."""
+    from flowctl.portable.formats.value_files import ValueWriter  # its imports take time
+
+    body = json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode(errors="replace")
+    return len(body) > LARGE and not ValueWriter().separate_members(value, body)
 
 
 _decode = json.JSONDecoder(parse_constant=json_values.refuse_constant).decode

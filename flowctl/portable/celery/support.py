@@ -229,6 +229,10 @@ FEATURES = {
         "they raise RuntimeError, which Celery only logs; send from a schedule, "
         "or after `flowctl apply`"
     ),
+    "argsrepr in headers": (
+        "records and screens still show the arguments; "
+        "give argsrepr to apply_async, or set hide_input=True on the task"
+    ),
     "event receivers": _EVENTS,
     "redelivered": (
         "it is False when a task runs again after its worker or host has died; "

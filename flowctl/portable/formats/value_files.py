@@ -78,18 +78,26 @@ class ValueWriter:
 
         Small members of an object stay, for the cockpit and for keys such as `limit`.
         """
-        if isinstance(value, dict) and len(value) <= _MOST_MEMBERS and depth < 3:
-            texts = self._members(value)
-            large = {key: text for key, text in texts.items() if len(text) > SMALL}
-            rest = len(body) - sum(map(len, large.values()))
-            # What stays may take a quarter of `LARGE`, divided by 16 for each level of nesting.
-            if 0 < len(large) <= _MOST_STORED_MEMBERS and rest <= LARGE // 4 >> 4 * depth:
-                stored = {key: self._shrink(value[key], large[key], depth + 1) for key in large}
-                return {**value, **stored}
+        if large := self.separate_members(value, body, depth):
+            stored = {key: self._shrink(value[key], large[key], depth + 1) for key in large}
+            return {**value, **stored}
+
         value_id, file = self._create()
         with file:
             file.write(body)
         return json_reference(value_id, body, len(value))
+
+    def separate_members(self, value: Any, body: bytes, depth: int = 0) -> dict[Any, bytes]:
+        """Return the JSON of the members of a large value to store; none if it is stored whole."""
+        if not isinstance(value, dict) or len(value) > _MOST_MEMBERS or depth >= 3:
+            return {}
+
+        large = {key: text for key, text in self._members(value).items() if len(text) > SMALL}
+        rest = len(body) - sum(map(len, large.values()))
+
+        # What stays may take a quarter of `LARGE`, divided by 16 for each level of nesting.
+        is_enough = len(large) <= _MOST_STORED_MEMBERS and rest <= LARGE // 4 >> 4 * depth
+        return large if is_enough else {}
 
     def _members(self, value: dict[Any, Any]) -> dict[Any, bytes]:
         """Return the JSON of each member; none if one has NaN, as a result of Celery may."""
