@@ -12,6 +12,7 @@ from flowctl.base.system.files import path_in_url
 
 REINSTALL = "install it again from its checkout or wheel: pip install --force-reinstall PATH"
 REINSTALL_BOTH = "install both in one version: pip install --force-reinstall PATH PATH/.ci/client"
+KEEP_ONE = f'pip uninstall {CLUSTER} {CLIENT}; then pip install "PATH/.ci/client[cluster]"'
 
 _PROGRAMS = frozenset({"flowctl", "agentd", "schedulerd"})
 
@@ -42,6 +43,11 @@ def direct_requirement() -> str:
     if folder := origin.get("subdirectory"):
         url += f"#subdirectory={folder}"
     return f"{name}{extra} @ {url}"
+
+
+def has_both() -> bool:
+    """Return whether the two distributions are installed."""
+    return bool(find_installed(CLUSTER) and find_installed(CLIENT))
 
 
 def version_mismatch() -> str:

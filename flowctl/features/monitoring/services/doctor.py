@@ -15,6 +15,7 @@ from typing import NamedTuple
 import flowctl
 from flowctl.base.config.addresses import nodes_of
 from flowctl.base.config.settings import redact
+from flowctl.base.distributions import CLIENT, CLUSTER
 from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import BrokerUnavailable, Denied, FlowError, Unavailable
 from flowctl.features.alerts.rules import channel_findings
@@ -150,6 +151,10 @@ def _installation(_control: Control) -> Iterator[Finding]:
     """Warn of other distributions that replace or, when removed, delete files of this one."""
     if mismatch := distribution.version_mismatch():
         yield Finding("installation", Severity.WARNING, mismatch, distribution.REINSTALL_BOTH)
+    elif distribution.has_both():
+        text = f"{CLUSTER} and {CLIENT} install the same files, so removing one breaks the other"
+        yield Finding("installation", Severity.NOTICE, text, distribution.KEEP_ONE)
+
     for other in distribution.conflicting_distributions():
         text = f'another distribution installs the same programs: "{other}"'
         remedy = f"pip uninstall {other.split()[0]}; then {distribution.REINSTALL}"
