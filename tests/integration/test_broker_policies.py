@@ -1,4 +1,4 @@
-"""A policy of RabbitMQ drops no accepted message, or `doctor` and `status` report it."""
+"""A policy of RabbitMQ drops no accepted message, or `doctor`, `status` and an alert report it."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from urllib.parse import quote, urlsplit
 
+import pytest
 import requests
 
 from flowctl.base.config.settings import load
@@ -17,11 +18,12 @@ from flowctl.services.calls import calls
 from flowctl.services.control import open_control
 from flowctl.services.queues import broker_policies, queues
 from tests.servers.rabbitmq import RabbitServer
+from tests.support.alerts import raised_alerts
 from tests.support.stores import apply, processor
 
 
 def test_a_length_refuses_messages_and_older_queues_are_reported(
-    shared_rabbit: RabbitServer, tmp_path: Path
+    shared_rabbit: RabbitServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with shared_rabbit.virtual_host(), shared_rabbit.administrator("policies") as url:
         api, address = shared_rabbit.manage(), urlsplit(url)
@@ -72,3 +74,7 @@ def test_a_length_refuses_messages_and_older_queues_are_reported(
             ]
             refused = status.read(control, management=api.replace("://", "://nobody:wrong@"))
             assert not any("policy" in note for note in refused.notes)
+
+            monkeypatch.setenv("FLOWCTL_MANAGEMENT", api)
+            monkeypatch.setattr("flowctl.features.monitoring.services.servers.QUICK", 60.0)
+            assert raised_alerts(control)["policy-drops"] == found[True]

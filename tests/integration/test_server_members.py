@@ -27,6 +27,7 @@ from flowctl.state.store import open_store
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 from tests.support import stores
+from tests.support.alerts import raised_alerts
 from tests.support.cluster import until
 
 Pair = tuple[PostgresServer, PostgresServer]
@@ -164,6 +165,17 @@ def test_behind_poolers_the_primary_reports_its_standbys(tmp_path: Path, pair: P
         lag, missing = notes(control)
         assert lag.startswith("Postgres on 127.0.0.1 lags ")
         assert missing == "Postgres on slot db3 is not connected to the primary"
+
+
+@pytest.mark.slow("outages")
+def test_an_asynchronous_standby_outside_the_url_raises_an_alert(
+    tmp_path: Path, pair: Pair
+) -> None:
+    with opened(tmp_path, state=pair[0].database()) as control:
+        wait_for_replay(*pair)
+        alerts.write(control, "[standby-asynchronous]\nhold = 0\n")
+
+        assert raised_alerts(control) == {"standby-asynchronous": ASYNCHRONOUS}
 
 
 def test_a_single_server_has_no_findings_and_a_silent_member_is_named(

@@ -43,7 +43,8 @@ METRICS: dict[str, dict[str, str]] = {
     "server": {
         "missing": "1 while a member of replicated servers does not work",
         "lag": "bytes",
-        "asynchronous": "1 while Postgres waits for none of the standbys in its URL",
+        "asynchronous": "1 while Postgres waits for none of its standbys",
+        "dropping": "limits of RabbitMQ's policies that drop messages",
         "disk_free": "bytes",
     },
     "adaptor": {"failing": "seconds for which it has taken no events"},

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections import defaultdict
 from urllib.parse import urlsplit
 
-from msgspec import Struct
+from msgspec import DecodeError, Struct
 
 from flowctl.base.config.addresses import nodes_of
 from flowctl.base.text.formatting import plural
+from flowctl.errors import FlowError
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 
@@ -66,3 +67,15 @@ def limits(control: Control, management: str = "", timeout: float = _TIMEOUT) ->
         )
         for (setting, text, loses), names in sorted(limited.items())
     ]
+
+
+def dropping(control: Control, management: str, timeout: float) -> list[str] | None:
+    """Describe the limits that drop messages; None if the policies cannot be read in time."""
+    if not is_checkable(control, management):
+        return []
+
+    try:
+        found = limits(control, management, timeout)
+    except (FlowError, DecodeError):
+        return None
+    return [limit.sentence for limit in found if limit.loses_messages]

@@ -96,6 +96,7 @@ DEFAULTS = (
     Rule(
         name="server-disk-low", kind="server", metric="disk_free", below=2**30, severity="critical"
     ),
+    Rule(name="policy-drops", kind="server", metric="dropping", above=0, severity="critical"),
     Rule(name="adaptor-failing", kind="adaptor", metric="failing", above=30),
     Rule(name="extension-faulty", kind="extension", metric="faulty", above=0),
     Rule(name="certificate-expiring", kind="certificate", metric="expires", below=14 * 86_400),
@@ -230,7 +231,7 @@ MEASUREMENTS = {
 CHECKED_RULES = frozenset(
     {"dead-letters", "no-worker", "failing", "host-silent", "broker-blocked", "canary-undecided"}
     | {"host-unhealthy", "extension-faulty", "failed-runs", "backup-old", "attempts-failing"}
-    | {"host-memory-exceeded"}
+    | {"host-memory-exceeded", "policy-drops"}
 )
 """The default rules whose conditions `flowctl status` checks itself, without a delay."""
 MEMBER_RULES = frozenset({SERVER_MISSING, "standby-lagging", "standby-asynchronous"})

@@ -7,21 +7,23 @@ from collections.abc import Iterable, Iterator, Sequence
 from math import inf
 
 from flowctl.base.daemons.time_scale import scaled
+from flowctl.errors import FlowError
 from flowctl.features.alerts.rules.alerts import Subject
 from flowctl.features.monitoring.rules import server_findings
 from flowctl.features.monitoring.services import servers
 from flowctl.model.cluster.fleet import Agent
-from flowctl.model.cluster.servers import RABBITMQ, Member
+from flowctl.model.cluster.servers import RABBITMQ, STANDBY, Member
 from flowctl.model.states import AgentStatus
 from flowctl.services.access import accounts
 from flowctl.services.control import Control
+from flowctl.services.queues import broker_policies
 
 log = logging.getLogger(__name__)
 
 EVERY = 15.0
 """Seconds between two surveys, each of which connects to all members."""
 _MANAGEMENT_AGAIN = 300.0
-"""Seconds until the next request to a management API that has never answered."""
+"""Seconds until the next request for policies, or to a management API that has never answered."""
 
 Described = dict[Subject, tuple[float | None, str]]
 
@@ -35,6 +37,8 @@ class MemberMeter:
         self._surveyed_at = -inf
         self._management_at = -inf
         self._has_management = False
+        self._policies: Described = {}
+        self._policies_at = -inf
         self.has_several_nodes = False
         """Whether a survey has found more than one node of RabbitMQ."""
         self.has_listed_nodes = False
@@ -52,6 +56,8 @@ class MemberMeter:
         self.has_several_nodes |= sum(member.service == RABBITMQ for member in survey.members) > 1
         self.has_listed_nodes |= bool(survey.nodes)
         readings = dict(member_readings(survey.members, agents))
+        readings |= self._read_replication(survey.members) | self._read_policies()
+
         if survey.management_error is None:
             self._has_management |= is_due
         elif self._has_management:  # the nodes that only the API knows have not been removed
@@ -66,6 +72,34 @@ class MemberMeter:
             self._management_at = moment + scaled(_MANAGEMENT_AGAIN)
         self._readings = readings
         return readings
+
+    def _read_replication(self, members: Sequence[Member]) -> Described:
+        """Measure whether commits wait for a standby, also for one that the URL does not list."""
+        if not any(member.role == STANDBY for member in members):
+            return {}
+
+        subject = "server", "", server_findings.REPLICATION, "asynchronous"
+        try:
+            is_synchronous = self._control.store.replication.state().is_synchronous
+        except FlowError:
+            return {subject: (None, "")}
+        return {} if is_synchronous else {subject: (1.0, server_findings.ASYNCHRONOUS)}
+
+    def _read_policies(self) -> Described:
+        """Measure the policies of RabbitMQ that drop messages; rarely, as that lists all queues."""
+        moment = self._control.clock.monotonic()
+        if moment - self._policies_at < scaled(_MANAGEMENT_AGAIN):
+            return self._policies
+        self._policies_at = moment
+
+        subject = "server", "", server_findings.BROKER, "dropping"
+        management = accounts.configured_management()
+        sentences = broker_policies.dropping(self._control, management, servers.QUICK)
+        if sentences is None:
+            self._policies = {subject: (None, "")}
+        else:
+            self._policies = {subject: (float(len(sentences)), "; ".join(sentences))}
+        return self._policies
 
 
 def member_readings(
@@ -86,8 +120,5 @@ def member_readings(
         if member.lag is not None:
             lag = float(member.lag), server_findings.describe_lag(member)
             yield ("server", "", member.name, "lag"), lag
-        if member.is_asynchronous:
-            subject = "server", "", server_findings.REPLICATION, "asynchronous"
-            yield subject, (1.0, server_findings.ASYNCHRONOUS)
         if member.service == RABBITMQ and not any(map(member.is_on, measured)):
             yield ("server", "", member.name, "disk_free"), (member.disk_free, "")

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from msgspec import DecodeError, Struct
+from msgspec import Struct
 
 from flowctl.base.text.formatting import harmless
-from flowctl.errors import Denied, FlowError
+from flowctl.errors import Denied
 from flowctl.features.monitoring.services import checks, servers
 from flowctl.model.calls.call_queries import MOST_COUNTED, CallFilter
 from flowctl.model.calls.waits import Wait
@@ -113,14 +113,7 @@ def _last_backup(control: Control) -> BackupRecord | None:
 
 def _dropping_policies(control: Control, management: str) -> list[Finding]:
     """Return the policies of RabbitMQ that drop messages; none if they cannot be read quickly."""
-    if not broker_policies.is_checkable(control, management):
-        return []
-    try:
-        limits = broker_policies.limits(control, management, _MANAGEMENT_TIMEOUT)
-    except (FlowError, DecodeError):
-        return []
+    sentences = broker_policies.dropping(control, management, _MANAGEMENT_TIMEOUT) or []
     return [
-        Finding("policies", Severity.WARNING, limit.sentence, broker_policies.REMEDY)
-        for limit in limits
-        if limit.loses_messages
+        Finding("policies", Severity.WARNING, text, broker_policies.REMEDY) for text in sentences
     ]
