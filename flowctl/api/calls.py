@@ -20,7 +20,7 @@ from starlette.responses import Response, StreamingResponse
 
 from flowctl.api import inputs
 from flowctl.api.access import Limits, body_of, call_id_of, check, check_socket, token_of
-from flowctl.api.documents import json_response
+from flowctl.api.documents import json_response, with_warnings
 from flowctl.api.problems import RejectedInput, response_of, result_address
 from flowctl.api.reading import scope_control
 from flowctl.api.streams import END, EVENT_STREAM, Streams, start_of
@@ -91,7 +91,7 @@ class CallHandlers:
         warnings: list[str] = []
         with send_warnings.shown_by(warnings.append):
             response = await self._call(request)
-        return _with_warnings(response, warnings)
+        return with_warnings(response, warnings)
 
     async def _call(self, request: Request) -> Response:
         preference = request.headers.get("prefer", "")
@@ -360,7 +360,7 @@ class CallHandlers:
             {"version": VERSION, "kind": "cancelled runs", "items": builtin(cancelled_runs)},
             status=status,
         )
-        return _with_warnings(response, warnings)
+        return with_warnings(response, warnings)
 
 
 async def _in_send_thread(step: Callable[[], T]) -> T:
@@ -412,14 +412,6 @@ def _options(request: Request, token: Token) -> SendOptions:
         tags.append(f"{_KEY}={canonical(given_key)}")
     options = options.with_tags(tags or None)
     return options.with_urgency(headers.get("flowctl-priority", ""), headers.get("flowctl-expires"))
-
-
-def _with_warnings(response: Response, warnings: list[str]) -> Response:
-    for warning in warnings:
-        # A warning may quote the reason of a lock, and a header is one line of ASCII.
-        line = " ".join(warning.split()).encode("ascii", "backslashreplace").decode()
-        response.headers.append("Flowctl-Warning", line)
-    return response
 
 
 def _accepts_events(request: Request) -> bool:

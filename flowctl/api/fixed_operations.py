@@ -253,8 +253,8 @@ def _of_objects() -> dict[str, Schema]:
                 "List objects",
                 {"200": _LISTING},
                 _NETWORK,
-                _query("page", _integer_up_to(1_000_000), "calls: page"),
-                _query("rows", _integer_up_to(1000), "calls: rows of a page"),
+                _query("page", _integer_up_to(1_000_000), "calls, approvals, schedules: page"),
+                _query("rows", _integer_up_to(1000), "calls, events, changes, versions: rows"),
                 _query("status", _array_of(statuses), "calls: only with one of these statuses"),
                 _query("since", _TIME, f"calls: only since this time{_TIME_FORMATS}"),
                 _query("socket", _TEXT, "calls: only of this socket"),
@@ -382,6 +382,12 @@ _RUN_FILTERS = (
 )
 _LISTING: Schema = {
     "description": "The objects, as `flowctl ls -o json` prints them",
+    "headers": {
+        "Flowctl-Warning": {
+            "description": "Only if objects are missing: which, and how to get them",
+            "schema": {"type": "string"},
+        }
+    },
     "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Listing"}}},
 }
 _COUNT: Schema = {"type": "integer", "minimum": 0}

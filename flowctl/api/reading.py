@@ -8,26 +8,29 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
+from typing import NamedTuple
 
 from starlette.requests import Request
 from starlette.responses import Response
 
 from flowctl.api.access import call_id_of, check, token_of
-from flowctl.api.documents import json_response
+from flowctl.api.documents import json_response, with_warnings
 from flowctl.base.text.environments import name_in
 from flowctl.client.session import ClientSession
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.tags import selector
 from flowctl.model.cluster.access import Right, Token
+from flowctl.model.cuts import Cut
 from flowctl.model.states import CallStatus
 from flowctl.output.presenters import kinds
+from flowctl.output.presenters.queues import message_table
 from flowctl.output.presenters.selection import Selection
 from flowctl.output.render.basics.kinds import kind_of
-from flowctl.output.render.basics.table import VERSION, Document, builtin, listing, single
-from flowctl.output.render.calls.call_tables import messages
+from flowctl.output.render.basics.table import VERSION, Document, Table, builtin, listing, single
 from flowctl.output.render.calls.failures import explanations
-from flowctl.output.render.calls.found_runs import found_runs
+from flowctl.output.render.calls.found_runs import found_table
 from flowctl.recipe.syntax.times import moment
 from flowctl.services.calls import failed_calls, failures
 from flowctl.services.control import Control
@@ -42,6 +45,22 @@ MAX_ROWS = 1000
 ROWS = 100
 _LOGS_TIMEOUT = 3.0
 """Seconds to wait for the logs of other hosts."""
+_MORE_ROWS = "the parameter `rows` returns more"
+_NEXT_PAGE = "the parameter `page` returns the next"
+_PAGED_KINDS = ("call", "approval", "schedule")
+
+
+class _Answer(NamedTuple):
+    """A document, and why rows may be missing from it."""
+
+    document: Document
+    cuts: tuple[Cut, ...] = ()
+    more: str = "the parameter `limit` returns more"
+    """How a client raises the limit."""
+
+
+def _listed(table: Table, more: str, **other_keys: object) -> _Answer:
+    return _Answer(listing(table) | other_keys, table.cuts, more)
 
 
 class ReadHandlers:
@@ -75,20 +94,21 @@ class ReadHandlers:
         return await self._answer(request, self._read_explanations)
 
     async def _answer(
-        self, request: Request, read: Callable[[Request, Control], Document]
+        self, request: Request, read: Callable[[Request, Control], _Answer]
     ) -> Response:
         """Call `read` in a thread, with the rights of the request's token, and return its JSON."""
 
-        def act() -> Document:
+        def act() -> _Answer:
             token = token_of(self._session, request)
             control = scope_control(
                 self._session.control, token, request.query_params.get("network", "")
             )
             return read(request, control)
 
-        return json_response(await asyncio.to_thread(act))
+        document, cuts, more = await asyncio.to_thread(act)
+        return with_warnings(json_response(document), (cut.sentence(more) for cut in cuts))
 
-    def _read_listing(self, request: Request, control: Control) -> Document:
+    def _read_listing(self, request: Request, control: Control) -> _Answer:
         kind = _kind_of_request(request)
         query = request.query_params
         rows = _query_number(request, "rows", ROWS, MAX_ROWS)
@@ -124,27 +144,28 @@ class ReadHandlers:
                 results=True,
             ),
         )
-        return listing(table) | ({"total": table.total} if kind == "call" else {})
+        total = {"total": table.total} if kind == "call" else {}
+        return _listed(table, _NEXT_PAGE if kind in _PAGED_KINDS else _MORE_ROWS, **total)
 
-    def _read_one(self, request: Request, control: Control) -> Document:
+    def _read_one(self, request: Request, control: Control) -> _Answer:
         kind = _kind_of_request(request)
         is_network = kind in ("network", "version", "rollout")
         name = name_in(request.path_params["name"], control.environment, is_network=is_network)
         if kind == "call":
             name = call_id_of(request)
         if kind == "version" and "@" not in name:
-            return _versions_of(control, name)
+            return _versions_of(control, name, _query_number(request, "rows", ROWS, MAX_ROWS))
         try:
-            return single(kinds.sheet(control, kind, name))
+            return _Answer(single(kinds.sheet(control, kind, name)))
         except InvalidInput as error:  # such as the beginning of several IDs
             raise NotFound(kind, name, message=error.message, remedy=error.remedy) from error
 
-    def _read_messages(self, request: Request, control: Control) -> Document:
+    def _read_messages(self, request: Request, control: Control) -> _Answer:
         queue = queues.find(control, request.path_params["name"])
-        oldest = queues.peek(control, queue, limit=_query_number(request, "limit", 50, MAX_ROWS))
-        return listing(messages(oldest, control.clock.now()))
+        table = message_table(control, queue, _query_number(request, "limit", 50, MAX_ROWS))
+        return _Answer(listing(table), table.cuts)
 
-    def _read_explanations(self, request: Request, control: Control) -> Document:
+    def _read_explanations(self, request: Request, control: Control) -> _Answer:
         query = request.query_params
         now = control.clock.now()
         since, until = (moment(query.get(name, ""), now) for name in ("since", "before"))
@@ -156,9 +177,10 @@ class ReadHandlers:
             filter=selecting(control, span, query.getlist("tag"), query.get("ran_by", "")),
         )
         explained, left_out = failures.explain(control, choice)
-        return listing(explanations(explained, now)) | {"left_out": left_out}
+        document = listing(explanations(explained, now)) | {"left_out": left_out}
+        return _Answer(document, (Cut(left_out),) if left_out else ())
 
-    def _read_logs(self, request: Request, control: Control) -> Document:
+    def _read_logs(self, request: Request, control: Control) -> _Answer:
         query = request.query_params
         now = control.clock.now()
         log_filter = logs.Filter(
@@ -176,9 +198,11 @@ class ReadHandlers:
         finally:
             hosts.end()
         limit = _query_number(request, "limit", 200, 10_000)
-        lines = logs.visible(control, logs.read(control, log_filter, others=others))[-limit:]
+        lines, cuts = logs.read(control, log_filter, limit, others, partial(logs.visible, control))
         items = builtin(with_tags(control, lines))
-        return {"version": VERSION, "kind": "logs", "items": items, "silent": list(silent)}
+        document = {"version": VERSION, "kind": "logs", "items": items, "silent": list(silent)}
+        missing = (Cut(hosts.why_missing(agent)) for agent in silent)
+        return _Answer(document, (*cuts, *hosts.cuts, *missing))
 
 
 def scope_control(control: Control, token: Token, network: str) -> Control:
@@ -196,19 +220,19 @@ def scope_control(control: Control, token: Token, network: str) -> Control:
     return replace(control, settings=replace(control.settings, network=network))
 
 
-def _found_runs(request: Request, control: Control) -> Document:
+def _found_runs(request: Request, control: Control) -> _Answer:
     if not (tags := selector(request.query_params.getlist("tag"))):
         raise InvalidInput("no tag given", remedy="GET /v1/find?tag=order=4711")
     rows = _query_number(request, "rows", search.ROWS, MAX_ROWS)
-    return listing(found_runs(search.find(control, tags, rows), rows, control.clock.now()))
+    return _listed(found_table(search.find(control, tags, rows), control.clock.now()), _MORE_ROWS)
 
 
-def _versions_of(control: Control, network: str) -> Document:
+def _versions_of(control: Control, network: str, rows: int) -> _Answer:
     """Return the versions of a network: without a number, its name is not that of one version."""
-    versions = kinds.page(control, "version", Selection(network=network, rows=ROWS))
+    versions = kinds.page(control, "version", Selection(network=network, rows=rows))
     if not versions.names:
         raise NotFound("version", network, remedy="GET /v1/versions lists those of all networks")
-    return listing(versions)
+    return _listed(versions, _MORE_ROWS)
 
 
 def _kind_of_request(request: Request) -> str:

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import Any
 
+from flowctl.client.cut_warnings import warn_if_cut
 from flowctl.client.threads import in_thread
 from flowctl.client.values import value_of
 from flowctl.errors import Denied
@@ -35,9 +36,10 @@ class ApprovalClient:
     def pending(self, tags: Tags, run_id: str, limit: int) -> list[PendingApproval[Any]]:
         """Return the oldest calls that wait."""
         with self._opening() as (control, socket):
-            waiting = approvals.pending_at(
+            oldest = approvals.pending_at(
                 control, socket, tags=selector(tags), run_id=run_id, limit=limit
             )
+            waiting = warn_if_cut("pending", oldest)
             runs = {call.run_id for call in waiting}
             by_run = {run: _tags_of(control, run) for run in runs}
             typed = (self._typed(control, call, by_run[call.run_id]) for call in waiting)

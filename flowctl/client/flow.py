@@ -9,11 +9,14 @@ from functools import partial
 from types import MappingProxyType, TracebackType
 from typing import TYPE_CHECKING, Literal, Self
 
+from msgspec import structs
+
 from flowctl.base.config.cluster_use import note_use
 from flowctl.base.config.settings import load
 from flowctl.base.text.environments import in_environment
 from flowctl.client import local
 from flowctl.client import rollouts as rollout_handles
+from flowctl.client.cut_warnings import warn_if_cut
 from flowctl.client.handles import Handle, recorded_call
 from flowctl.client.patterns import Pattern
 from flowctl.client.session import ClientSession
@@ -23,6 +26,7 @@ from flowctl.errors import InvalidInput
 from flowctl.model.calls import tags as run_tags
 from flowctl.model.calls.call_queries import CallFilter, Cancelled
 from flowctl.model.calls.calls import Call
+from flowctl.model.cuts import Bounded, bounded
 from flowctl.model.states import CallStatus
 from flowctl.recipe.syntax import times
 from flowctl.services.calls import calls, canvases, failed_calls, failures
@@ -191,7 +195,7 @@ class Flow:
         """
         if not (chosen := run_tags.selector(tags)) or limit < 1:
             raise InvalidInput("find_runs needs a tag or a value, and a positive limit")
-        return found_runs.find(self._session.control, chosen, limit)
+        return warn_if_cut("find_runs", found_runs.find(self._session.control, chosen, limit))
 
     def list_runs(
         self,
@@ -222,8 +226,7 @@ class Flow:
             calls=call_selectors.selecting(control, period, tags),
         )
         page = run_list.newest(control, run_filter, limit)
-        _log_warnings(page.notes)
-        return page.runs
+        return warn_if_cut("list_runs", Bounded(page.runs, page.cuts))
 
     def find_calls(
         self,
@@ -243,8 +246,12 @@ class Flow:
             raise InvalidInput(f"invalid limit {limit}", remedy="give a positive number")
         control = self._session.control
         status = (CallStatus.FAILED,) if failed else ()
-        base = CallFilter(network=control.settings.network, status=status, limit=limit, most=0)
-        return calls.page(control, call_selectors.selecting(control, base, tags, ran_by))[0]
+        base = CallFilter(network=control.settings.network, status=status, most=0)
+        selected = call_selectors.selecting(control, base, tags, ran_by)
+        newest = bounded(
+            lambda count: calls.page(control, structs.replace(selected, limit=count))[0], limit
+        )
+        return warn_if_cut("find_calls", newest)
 
     def cancel_runs(
         self, tags: call_selectors.Tags, *, only_tagged: bool = False, force: bool = False

@@ -13,6 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from flowctl.base.clock import within
+from flowctl.client.cut_warnings import warn_if_cut
 from flowctl.client.session import ClientSession
 from flowctl.client.threads import in_thread
 from flowctl.client.values import Duration, timeout_seconds, value_of
@@ -22,6 +23,7 @@ from flowctl.model.calls import approvals as decisions
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.separate_runs import NO_SEPARATE_RUNS, SeparateRuns
 from flowctl.model.calls.values import NULL, Value
+from flowctl.model.cuts import bounded
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket as Record
 from flowctl.model.states import TERMINAL, CallStatus
@@ -427,6 +429,11 @@ def approvals_of(
     session: ClientSession, socket: Record, limit: int, handle: Callable[[PendingCall], Handle[Any]]
 ) -> list[Approval]:
     """Return the oldest calls that wait at a socket."""
+    oldest = bounded(
+        lambda count: approvals.pending(session.control, socket.network, socket.name, count),
+        limit,
+        "oldest",
+    )
     return [
         Approval(
             handle(recorded_call(waiting.id)),
@@ -434,5 +441,5 @@ def approvals_of(
             waiting.since,
             waiting.expires_at,
         )
-        for waiting in approvals.pending(session.control, socket.network, socket.name, limit)
+        for waiting in warn_if_cut("approvals", oldest)
     ]

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace
 from typing import Any
 
+from flowctl.client.cut_warnings import warn_if_cut
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import address_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.run_queries import RunFilter, parse_statuses
 from flowctl.model.calls.tags import selector
+from flowctl.model.cuts import Bounded
 from flowctl.model.listed_runs import ListedRun
 from flowctl.portable.formats.sender_warnings import warn_sender
 from flowctl.portable.tasks import sending
@@ -25,8 +26,6 @@ from flowctl.services.networks import sockets
 from flowctl.services.object_names import present_scope
 from flowctl.services.records import keys
 from flowctl.services.runs import run_list, tagged_cancellations, tagged_deletions
-
-log = logging.getLogger("flowctl")
 
 Opening = Callable[[], AbstractContextManager[Control]]
 """Gives the cluster, with the network of the app selected, for one operation."""
@@ -64,9 +63,7 @@ class RunClient:
         )
         with self._open() as control:
             page = run_list.newest(control, run_filter, limit)
-        for note in page.notes:
-            log.warning("%s", note)
-        return [self._run(listed) for listed in page.runs]
+        return warn_if_cut("list_runs", Bounded([self._run(run) for run in page.runs], page.cuts))
 
     def _run(self, listed: ListedRun) -> Run:
         task = self._app.tasks.get(listed.socket)

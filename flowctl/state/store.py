@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from flowctl.state.calls.canvas_deadlines import Deadlines
     from flowctl.state.calls.commit import Recorder
     from flowctl.state.calls.dropped_steps import DroppedSteps
+    from flowctl.state.calls.failure_groups import FailureGroups
     from flowctl.state.calls.held_calls import HeldCalls
     from flowctl.state.calls.joins import Joins
     from flowctl.state.calls.left_values import LeftValues
@@ -280,6 +281,7 @@ class Store:
     call_totals: CallTotals = _repository("state.records.call_totals", "CallTotals")
     """Numbers of ended calls by processor."""
     call_samples: CallSamples = _repository("state.calls.call_samples", "CallSamples")
+    failure_groups: FailureGroups = _repository("state.calls.failure_groups", "FailureGroups")
     """Random samples of recorded calls."""
     learned_sends: LearnedSends = _repository("state.records.learned_sends", "LearnedSends")
     """Which socket sends to which."""

@@ -237,7 +237,7 @@ def traffic(control: Control) -> dict[str, float]:
 
 
 def _find(control: Control, order: str) -> None:
-    assert [run.id for run in found_runs.find(control, (order,))] == [f"run-{order}"]
+    assert [run.id for run in found_runs.find(control, (order,)).rows] == [f"run-{order}"]
 
 
 def _list_tagged(control: Control, order: str) -> None:

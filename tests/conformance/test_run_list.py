@@ -146,7 +146,7 @@ def test_a_long_run_does_not_hide_the_older_ones(
     long = work.map(["one"] * 20).send()
     table = kinds.page(flow._control, "run")
     assert table.names == (long.id, older.id)
-    assert table.footer.startswith("older runs were not searched")
+    assert table.cuts[0].note.startswith("older runs were not searched")
 
 
 def test_a_decision_counts_more_than_a_retry() -> None:

@@ -24,6 +24,7 @@ from flowctl.cli.frame.output import (
     show_whole,
     warn_ignored,
 )
+from flowctl.cli.frame.output_filters import row_filter
 from flowctl.cli.frame.parameters import Since
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import Unavailable
@@ -31,6 +32,7 @@ from flowctl.model.calls.call_events import Mark, parse_mark
 from flowctl.model.calls.calls import Event
 from flowctl.model.networks.words import OF_RECIPES
 from flowctl.output.presenters import kinds, wording
+from flowctl.output.presenters.records import event_table
 from flowctl.output.render.basics.kinds import address
 from flowctl.output.render.basics.table import Document, Table, tables
 from flowctl.output.render.calls.call_tables import events as events_view
@@ -93,10 +95,12 @@ def events(
         if is_whole(ctx, session.flags, "limit"):
             show_whole(tables(service.pages(control, which), view), session.flags, check)
             return
-        newest = service.newest(control, which, limit)
-        if not newest:
+
+        matching = wording.row_filter(control, row_filter(session.flags))
+        table = event_table(control, which, limit, matching)
+        if not table.rows:
             check()
-        show_table(wording.table(control, view(newest)), session.flags)
+        show_table(wording.table(control, table), session.flags)
 
 
 @listen_app.command(name="listen", epilog=("flowctl listen\nflowctl listen price.log --since 10m"))

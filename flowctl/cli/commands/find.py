@@ -12,7 +12,7 @@ from flowctl.cli.frame.session import session_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.tags import selector
 from flowctl.output.presenters import wording
-from flowctl.output.render.calls.found_runs import found_runs
+from flowctl.output.render.calls.found_runs import found_table
 from flowctl.services.records.call_selectors import no_match
 from flowctl.services.runs import found_runs as search
 
@@ -43,7 +43,9 @@ def find(
     session = session_of(ctx)
     chosen = selector(terms)
     with session.control() as control:
-        if not (runs := search.find(control, chosen, rows + 1)):
+        runs = search.find(control, chosen, rows)
+        if not runs.rows:
             raise no_match(control, CallFilter(tags=chosen))
-        table = found_runs(runs, rows, control.clock.now())
-        show_table(wording.table(control, table), session.flags)
+
+        table = found_table(runs, control.clock.now())
+        show_table(wording.table(control, table), session.flags, "-r shows more")

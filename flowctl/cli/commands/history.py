@@ -6,7 +6,6 @@ from functools import partial
 from typing import Annotated
 
 import typer
-from msgspec.structs import replace
 
 from flowctl.cli.commands.rename import warn_of_order
 from flowctl.cli.frame.flags import OutputFormat
@@ -21,10 +20,12 @@ from flowctl.cli.frame.output import (
     show_table,
     warn_ignored,
 )
+from flowctl.cli.frame.output_filters import row_filter
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.model.cluster.journal import Entry
 from flowctl.output.presenters import kinds, wording
-from flowctl.output.render.basics.table import builtin, cut_footer, tables
+from flowctl.output.presenters.history import change_table
+from flowctl.output.render.basics.table import builtin, tables
 from flowctl.output.render.networks.history import history as history_view
 from flowctl.services import change_log, object_names
 from flowctl.services.cluster import fleet
@@ -72,10 +73,10 @@ def history(
             pages = change_log.pages(control, who=who)
             show_pages(tables(pages, lambda page: history_view(page, now)), session.flags)
             return
-        entries = change_log.history(control, who=who, limit=limit + 1)
-        footer = cut_footer(len(entries), limit, "--limit")
-        table = wording.table(control, history_view(entries[:limit], now))
-        show_table(replace(table, footer=footer), session.flags)
+
+        matching = wording.row_filter(control, row_filter(session.flags))
+        table = change_table(control, "", limit, matching, who)
+        show_table(wording.table(control, table), session.flags)
 
 
 @undo_app.command(name="undo", epilog=("flowctl undo\nflowctl undo 42"))

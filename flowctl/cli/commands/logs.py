@@ -18,6 +18,7 @@ from flowctl.cli.frame.output import (
     emit,
     emit_csv,
     print_message,
+    report_cuts,
     show_lines,
     show_object,
     warn_ignored,
@@ -27,6 +28,7 @@ from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import split_name
 from flowctl.model.calls.tags import selector
+from flowctl.model.cuts import at_limit
 from flowctl.output.render.basics.context_lines import ContextFilter
 from flowctl.output.render.basics.table import builtin
 from flowctl.output.render.cluster.log_lines import run_label
@@ -141,13 +143,21 @@ def _show(
     others, unread = hosts.gather(control, REMOTE_TIMEOUT)
     for name in unread:
         print_message(flags, hosts.why_missing(name))
-    read = service.read(control, log_filter, others=others)
+
+    # The newest lines may lack the matches to show lines around, or one of several names.
+    needs_all = near.around or len(log_filter.names) > 1
+    read, cuts = service.read(control, log_filter, 0 if needs_all else limit, others)
     if error := service.unknown_name_error(control, log_filter.names, read):
         raise error
+
     lines = list(near.take(read))
+    if 0 < limit < len(lines):
+        lines, cuts = lines[-limit:], (at_limit(limit),)
+
     if flags.output is OutputFormat.CSV:
         emit_csv(tables.header(_KEYS) if flags.headers else "")
-    print_lines(flags, _with_tags(control, lines[-limit:] if limit else lines), follow=follow)
+    print_lines(flags, _with_tags(control, lines), follow=follow)
+    report_cuts(flags, (*cuts, *hosts.cuts), "--limit 0 shows all lines")
     if not lines and not follow:
         print_message(flags, "no matching lines")
     if follow:

@@ -16,23 +16,25 @@ from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
     emit,
+    is_for_programs,
     is_whole,
     print_message,
+    report_cuts,
     show_done,
     show_pages,
     show_table,
 )
+from flowctl.cli.frame.output_filters import row_filter
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import QueueName, is_dead
+from flowctl.output.presenters.queues import message_pages, message_table
 from flowctl.output.render.basics.message_bodies import pretty
-from flowctl.output.render.basics.table import tables
-from flowctl.output.render.calls.call_tables import messages
 from flowctl.output.render.networks.flow_tables import queues as queue_table
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.queues import hidden_messages, queues
+from flowctl.services.queues import queues
 from flowctl.services.queues import trash as bins
 from flowctl.services.queues.cancelled_runs import describe_left_out
 from flowctl.services.waits import blocked_messages
@@ -91,23 +93,27 @@ def peek(
     with session.control() as control:
         name = queues.find(control, queue, dead=dead)
         if is_whole(ctx, session.flags, "limit", "offset"):
-            pages = tables(
-                (
-                    hidden_messages.shown(control, name, page)
-                    for page in queues.browse(control, name)
-                ),
-                lambda page: messages(page, control.clock.now(), is_page=True),
-            )
-            show_pages(pages, session.flags)
+            show_pages(message_pages(control, name), session.flags)
             return
-        peeked = queues.peek(control, name, limit=limit, offset=offset)
-        if peeked and (why := blocked_messages.reason(control, name)):
-            print_message(session.flags, f"{name} is waiting: {why}")
-        if full and session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
-            for message in peeked:
+
+        if full and not is_for_programs(session.flags):
+            oldest = queues.oldest(control, name, limit, offset)
+            _report_wait(session, control, name, has_messages=bool(oldest.rows))
+            for message in oldest.rows:
                 emit(f"{message.id}  {message.content_type}\n{pretty(message)}\n\n")
+            report_cuts(session.flags, oldest.cuts)
             return
-        show_table(messages(peeked, control.clock.now()), session.flags)
+
+        table = message_table(control, name, limit, row_filter(session.flags), offset)
+        _report_wait(session, control, name, has_messages=bool(table.rows))
+        show_table(table, session.flags)
+
+
+def _report_wait(
+    session: Session, control: Control, queue: QueueName, *, has_messages: bool
+) -> None:
+    if has_messages and (why := blocked_messages.reason(control, queue)):
+        print_message(session.flags, f"{queue} is waiting: {why}")
 
 
 @app.command(name="purge", epilog="flowctl queue purge price")

@@ -34,6 +34,7 @@ from flowctl.cli.frame.output import (
     is_for_programs,
     is_whole,
     print_message,
+    report_cuts,
     show_deleted,
     show_items,
     show_object,
@@ -43,7 +44,7 @@ from flowctl.cli.frame.output import (
     show_whole,
     warn_ignored,
 )
-from flowctl.cli.frame.output_filters import shape_table
+from flowctl.cli.frame.output_filters import row_filter, shape_table
 from flowctl.cli.frame.parameters import OfTask, RanBy, Since, Tagged, Yes
 from flowctl.cli.frame.session import Session, read_bytes, read_stdin, session_of
 from flowctl.errors import InvalidInput
@@ -53,10 +54,11 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.causes import Explanation
 from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.replay_plans import ReplayPlan
-from flowctl.model.ids import CallId
+from flowctl.model.cuts import bounded
 from flowctl.output.presenters import empty_listing, kinds, wording
 from flowctl.output.presenters.selection import Selection
-from flowctl.output.render.basics.table import Table, cut_footer, tables
+from flowctl.output.render.basics.searches import search
+from flowctl.output.render.basics.table import Table, bounded_table, tables
 from flowctl.output.render.calls.call_tables import errors as errors_view
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.recipe.syntax.times import moment
@@ -156,32 +158,43 @@ def ls(
         choice = _limited_to(
             control, processor, Choice(socket=socket, type=type_, filter=call_filter)
         )
+        pages = tables(
+            failed_calls.failure_pages(control, choice),
+            partial(_errors_table, control, is_page=True),
+        )
         if is_whole(ctx, session.flags, "limit"):
-            pages = tables(
-                failed_calls.failure_pages(control, choice),
-                partial(_errors_table, control, is_page=True),
-            )
             show_whole(pages, session.flags, lambda: _refuse_unknown(control, choice))
             return
-        one_more = replace(choice.filter, limit=limit + 1)
-        failed = failed_calls.failures(control, replace(choice, filter=one_more))
-        if not failed:
+
+        if matching := wording.row_filter(control, row_filter(session.flags)):
+            table = search(pages, matching, limit)
+        else:
+            newest = bounded(partial(_newest_failures, control, choice), limit)
+            table = bounded_table(newest, partial(_errors_table, control))
+        if not table.rows:
             _refuse_unknown(control, choice)
-        footer = cut_footer(len(failed), limit, "--limit")
-        del failed[limit:]
-        if not full or is_for_programs(session.flags):
-            table = replace(_errors_table(control, failed), footer=footer)
-            show_table(wording.table(control, table), session.flags)
-            return
-        by_id = {call.id: call for call in failed}
-        shaped = shape_table(wording.table(control, _errors_table(control, failed)), session.flags)
-        for name, row in zip(shaped.names, shaped.rows, strict=True):
-            call = by_id[CallId(name.removeprefix("call/"))]
-            emit_styled(grid(replace(shaped, rows=(row,)), session.flags))
-            if call.failure and call.failure.traceback:
-                emit(harmless(call.failure.traceback.rstrip("\n")) + "\n\n")
-        if footer:
-            print_message(session.flags, footer)
+
+        table = wording.table(control, table)
+        if full and not is_for_programs(session.flags):
+            _show_with_tracebacks(session, control, table)
+        else:
+            show_table(table, session.flags)
+
+
+def _newest_failures(control: Control, choice: Choice, count: int) -> list[Call]:
+    return failed_calls.failures(
+        control, replace(choice, filter=replace(choice.filter, limit=count))
+    )
+
+
+def _show_with_tracebacks(session: Session, control: Control, table: Table) -> None:
+    shaped = shape_table(table, session.flags)
+    failed = failed_calls.failures(control, Choice(names=shaped.names)) if shaped.names else []
+    for call, row in zip(failed, shaped.rows, strict=True):
+        emit_styled(grid(replace(shaped, rows=(row,)), session.flags))
+        if call.failure and call.failure.traceback:
+            emit(harmless(call.failure.traceback.rstrip("\n")) + "\n\n")
+    report_cuts(session.flags, table.cuts)
 
 
 def _errors_table(control: Control, failed: Sequence[Call], *, is_page: bool = False) -> Table:

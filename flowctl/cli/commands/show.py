@@ -24,6 +24,7 @@ from flowctl.cli.frame.output import (
     show_whole,
     warn_ignored,
 )
+from flowctl.cli.frame.output_filters import row_filter
 from flowctl.cli.frame.parameters import OfTask, RanBy, Since, Tagged, Targets, Watch
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.cli.frame.watch import watch
@@ -51,7 +52,11 @@ Page = Annotated[int, typer.Option("-p", "--page", min=1, help="calls, schedules
 Rows = Annotated[
     int,
     typer.Option(
-        "-r", "--rows", min=1, max=10_000, help="calls, runs, changes, versions: number of rows."
+        "-r",
+        "--rows",
+        min=1,
+        max=10_000,
+        help="calls, runs, events, changes, versions: number of rows.",
     ),
 ]
 Unfinished = Annotated[
@@ -92,7 +97,7 @@ _CALLS = ("call",)
 _RECORDS = ("call", "run")
 _KINDS_OF_OPTION = {
     "page": (*_CALLS, "approval", "schedule"),
-    "rows": ("call", "run", "change", "version"),
+    "rows": ("call", "run", "event", "change", "version"),
     "unfinished": _RECORDS,
     "ascending": _CALLS,
     "status": _RECORDS,
@@ -126,6 +131,12 @@ _REMEDY_OF_OPTION = {
     "everything": "omit it",
 }
 """The remedies for those of these options that do not filter."""
+_MORE_ROWS = {
+    "call": "-r or --page shows more",
+    "approval": "--page lists the next",
+    "schedule": "for others: flowctl ls schedules --task, --tag or --page",
+}
+"""How `ls` lists the rows beyond the limit, where that is not `-r`."""
 
 
 @ls_app.command(
@@ -253,8 +264,11 @@ def list_kind(
     table = _listing(session, control, kind, selection)
     if not table.rows:
         _refuse_unknown(control, kind, selection)
-    show_table(table, session.flags)
-    if selection.calls.input_text and is_for_programs(session.flags):
+    more = _MORE_ROWS.get(kind, "-r shows more")
+    if session.flags.sort and kind != "call":
+        more = f"--sort orders only these; {more}"
+    show_table(table, session.flags, more)
+    if selection.calls.input_text and is_for_programs(session.flags) and table.footer:
         print_message(session.flags, table.footer)
 
 
@@ -281,7 +295,8 @@ def _list_all_pages(session: Session, control: Control, kind: str, selection: Se
     tables = kinds.whole(control, kind, replace(selection, needs_cells=needs_cells))
     if selection.calls.input_text:
         first = next(tables)
-        print_message(flags, first.footer)  # how far the search has read
+        if first.footer:
+            print_message(flags, first.footer)  # how far the search has read
         tables = chain([first], tables)
     if not flags.columns:
         tables = (
@@ -306,9 +321,10 @@ def _listing(
         selection = _with_sort(selection, flags.sort or layouts.of(listing).sort)
     results = is_for_programs(flags) or "result" in flags.columns.split(",")
     is_for_people = not (is_for_programs(flags) or flags.filter or selection.trash)
-    table = kinds.page(
-        control, kind, replace(selection, results=results, is_for_people=is_for_people)
+    selection = replace(
+        selection, results=results, is_for_people=is_for_people, matching=row_filter(flags)
     )
+    table = kinds.page(control, kind, selection)
     if flags.output is OutputFormat.WIDE or flags.columns:
         return table
     layout = layouts.check_layout(listing, table)

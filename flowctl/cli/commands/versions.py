@@ -14,10 +14,13 @@ from flowctl.cli.frame import given_network
 from flowctl.cli.frame.completion import complete_network, complete_version
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import is_whole, show_pages, show_table
+from flowctl.cli.frame.output_filters import row_filter
 from flowctl.cli.frame.parameters import Timeout, Wait, Yes
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
 from flowctl.output.presenters import wording
+from flowctl.output.presenters.history import version_table
+from flowctl.output.presenters.selection import Selection
 from flowctl.output.render.basics.table import tables
 from flowctl.output.render.networks import versions as view
 from flowctl.recipe.syntax.times import seconds
@@ -59,8 +62,7 @@ def versions(
     with session.control() as control:
         place = service.address(control, name)
         now = control.clock.now()
-        newest = service.list_versions(control, place.network, place.processor, limit)
-        if not newest:
+        if not service.list_versions(control, place.network, place.processor, 1):
             refuse_unknown(control, place.network)
         if is_whole(ctx, session.flags, "limit"):
             pages = service.pages(control, place.network, place.processor)
@@ -68,7 +70,9 @@ def versions(
                 tables(pages, lambda page: view.versions(page, now, place.processor)), session.flags
             )
         else:
-            table = view.versions(newest, now, place.processor)
+            selection = Selection(network=place.network, processor=place.processor)
+            matching = wording.row_filter(control, row_filter(session.flags), place.network)
+            table = version_table(control, selection, limit, matching)
             show_table(wording.table(control, table, place.network), session.flags)
 
 

@@ -26,6 +26,7 @@ from flowctl.cli.frame.handled_options import HANDLED, WARNINGS, note_handled
 from flowctl.cli.frame.output_filters import run_jq, shape_table
 from flowctl.cli.frame.streams import is_utf8, write_stderr
 from flowctl.errors import InvalidInput
+from flowctl.model.cuts import Cut
 from flowctl.output.render.basics import text_width
 from flowctl.output.render.basics.columns import column_keys
 from flowctl.output.render.basics.escapes import escape_controls
@@ -35,6 +36,7 @@ from flowctl.output.render.basics.table import (
     Sheet,
     Table,
     builtin,
+    joined,
     listing,
     single,
 )
@@ -45,6 +47,7 @@ if TYPE_CHECKING:
 
 _COLORS = {Tone.GOOD: "32", Tone.WARN: "33", Tone.BAD: "31", Tone.DIM: "90"}
 _MIN_LAST_COLUMN_WIDTH = 20
+RAISE_LIMIT = "--limit shows more"
 _NON_ASCII = lazy_compile(r"[^\x00-\x7f]")
 """Non-ASCII characters; in JSON and YAML output they occur only in quoted text."""
 
@@ -119,17 +122,24 @@ def save(path: str, data: bytes) -> None:
         raise InvalidInput(f"cannot write {path}: {error.strerror}") from error
 
 
-def show_table(table: Table, flags: Flags) -> None:
-    """Write a listing in the requested format."""
+def show_table(table: Table, flags: Flags, more: str = RAISE_LIMIT) -> None:
+    """Write a listing in the requested format; `more` is as for `report_cuts`."""
     if is_for_programs(flags):
-        show_pages([table], flags)
+        show_pages([table], flags, more)
         return
     table = shape_table(table, flags)
     emit_styled(grid(table, flags))
+    report_cuts(flags, table.cuts, more)
     if table.footer:
         print_message(flags, table.footer)
-    elif not table.rows:
+    elif not (table.rows or table.cuts):
         print_message(flags, f"no {table.kind}")
+
+
+def report_cuts(flags: Flags, cuts: Iterable[Cut], more: str = RAISE_LIMIT) -> None:
+    """Write to stderr why rows may be missing; `more` names the option that raises the limit."""
+    for cut in cuts:
+        print_message(flags, cut.sentence(more))
 
 
 def is_for_programs(flags: Flags) -> bool:
@@ -156,33 +166,30 @@ def show_whole(tables: Iterator[Table], flags: Flags, check: Callable[[], object
     show_pages(chain([first], tables), flags)
 
 
-def show_pages(tables: Iterable[Table], flags: Flags) -> None:
+def show_pages(tables: Iterable[Table], flags: Flags, more: str = RAISE_LIMIT) -> None:
     """Write the pages of a listing in a format for programs, each as soon as it is read.
 
     Only `--sort`, and `--jq` on a whole document, keep the complete listing in memory.
     """
     is_queried_whole = bool(flags.jq) and flags.output is not OutputFormat.JSONL
     if flags.sort or is_queried_whole:
-        tables = [_join_pages(tables)]
-    pages = (shape_table(table, flags) for table in tables)
+        tables = [joined(tables)]
+
+    cuts: dict[Cut, None] = {}
+
+    def shaped(table: Table) -> Table:
+        cuts.update(dict.fromkeys(table.cuts))
+        return shape_table(table, flags)
+
+    pages = map(shaped, tables)
     if is_queried_whole:
         show_document(listing(next(pages)), flags)
-        return
-    note_handled(f"-o {flags.output}")
-    write = _WRITERS[flags.output]
-    for _ in write(pages, flags):
-        sys.stdout.flush()
+    else:
+        note_handled(f"-o {flags.output}")
+        for _ in _WRITERS[flags.output](pages, flags):
+            sys.stdout.flush()
 
-
-def _join_pages(tables: Iterable[Table]) -> Table:
-    """Return the pages of a listing as one table."""
-    first, *rest = tables
-    return replace(
-        first,
-        rows=(*first.rows, *(row for page in rest for row in page.rows)),
-        items=(*first.items, *(item for page in rest for item in page.items)),
-        names=(*first.names, *(name for page in rest for name in page.names)),
-    )
+    report_cuts(flags, cuts, more)
 
 
 def _write_names(pages: Iterable[Table], _flags: Flags) -> Iterator[None]:
@@ -475,7 +482,7 @@ def sheet_text(sheet: Sheet, flags: Flags) -> str:
     parts = ["".join(f"{key + ':':<{width}}  {value}\n" for key, value in properties)]
     for title, table in sheet.tables:
         if table.rows:
-            parts.append(f"{printable(title)}\n{_indent(grid(table, flags))}")
+            parts.append(f"{printable(table.titled(title))}\n{_indent(grid(table, flags))}")
     parts += [f"{printable(title)}\n{_indent(harmless(text))}" for title, text in sheet.texts]
     return "\n".join(parts)
 

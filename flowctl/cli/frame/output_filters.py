@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from functools import partial
 from typing import Any
-
-from msgspec.structs import replace
 
 from flowctl.cli.frame.flags import Flags
 from flowctl.cli.frame.handled_options import note_handled
 from flowctl.errors import InvalidInput
 from flowctl.output.render.basics.columns import Pick, column_keys, only, pick_columns, sort_table
 from flowctl.output.render.basics.filters import parse
-from flowctl.output.render.basics.table import Table
+from flowctl.output.render.basics.searches import RowFilter
+from flowctl.output.render.basics.table import Table, rows_at
 
 
 def shape_table(table: Table, flags: Flags) -> Table:
@@ -23,7 +23,7 @@ def shape_table(table: Table, flags: Flags) -> Table:
     """
     note_handled("--filter", "--sort", "--columns")
     if flags.filter:
-        table = _filter_rows(table, flags.filter)
+        table = rows_at(table, _matching_rows(flags.filter, table))
     if flags.sort:
         table = sort_table(table, flags.sort)
     if flags.columns:
@@ -41,23 +41,20 @@ def check_columns(empty: Table, flags: Flags) -> None:
     shape_table(empty, flags)
 
 
-def _filter_rows(table: Table, text: str) -> Table:
-    row_filter = parse(text, column_keys(table), table.kind, table.items)
-    if row_filter.note:
-        raise InvalidInput(
-            f"--filter: {row_filter.note}", remedy="text !not ~fuzzy key=value ready>10"
-        )
-    kept = [
+def row_filter(flags: Flags) -> RowFilter | None:
+    """Return `--filter` for a search that precedes the cut of a listing."""
+    return partial(_matching_rows, flags.filter) if flags.filter else None
+
+
+def _matching_rows(text: str, table: Table) -> list[int]:
+    parsed = parse(text, column_keys(table), table.kind, table.items)
+    if parsed.note:
+        raise InvalidInput(f"--filter: {parsed.note}", remedy="text !not ~fuzzy key=value ready>10")
+    return [
         place
         for place, (row, item) in enumerate(zip(table.rows, table.items, strict=True))
-        if row_filter.matches("\n".join(row), item)
+        if parsed.matches("\n".join(row), item)
     ]
-    return replace(
-        table,
-        rows=tuple(table.rows[place] for place in kept),
-        items=tuple(table.items[place] for place in kept),
-        names=tuple(table.names[place] for place in kept),
-    )
 
 
 def run_jq(value: Any, program: str) -> Iterable[Any]:

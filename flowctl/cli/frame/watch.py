@@ -10,7 +10,7 @@ from typing import Any
 from flowctl.base.system.polling import poll
 from flowctl.base.text.formatting import clock_time
 from flowctl.cli.frame.flags import Flags, OutputFormat
-from flowctl.cli.frame.output import emit_styled, grid, show_lines, show_names
+from flowctl.cli.frame.output import emit_styled, grid, report_cuts, show_lines, show_names
 from flowctl.cli.frame.output_filters import shape_table
 from flowctl.output.render.basics.table import Table
 from flowctl.services.control import Control
@@ -37,7 +37,11 @@ def watch_all(control: Control, look: Callable[[], Sequence[Table]], flags: Flag
 
 def text(tables: Sequence[Table], flags: Flags) -> str:
     """Return the tables as text, with headings if there are several."""
-    shown = [grid(table, flags) or f"no {table.kind}\n" for table in tables]
+    # The notes come first, since the screen may end above the last row.
+    shown = [
+        "".join(f"{cut.note}\n" for cut in table.cuts) + grid(table, flags) or f"no {table.kind}\n"
+        for table in tables
+    ]
     if len(tables) == 1:
         return shown[0]
     pairs = zip(tables, shown, strict=True)
@@ -55,14 +59,17 @@ def in_place(control: Control, look: Callable[[], str]) -> None:
         lines = look().splitlines()
         room = shutil.get_terminal_size().lines - 2
         head = f"{clock_time(control.clock.now())}  (press Ctrl-C to stop)"
+        if len(lines) > room:
+            lines[room - 1 :] = [f"… {len(lines) - room + 1:,} more lines do not fit"]
         # Overwrite line by line and clear the rest, which avoids flicker.
-        shown = "".join(f"{line}\x1b[K\n" for line in [head, *lines[:room]])
+        shown = "".join(f"{line}\x1b[K\n" for line in [head, *lines])
         emit_styled(f"\x1b[H{shown}\x1b[J")
         sys.stdout.flush()
 
 
 def _as_lines(look: Callable[[], Sequence[Table]], flags: Flags) -> None:
     known: dict[str, dict[str, Any]] = {}
+    cut_kinds: set[str] = set()
     for _ in poll(_PAUSE):
         for table in look():
             present = dict(zip(table.names, table.items, strict=True))
@@ -74,6 +81,9 @@ def _as_lines(look: Callable[[], Sequence[Table]], flags: Flags) -> None:
             else:
                 show_lines(diff_listing(before, present), flags)
             known[table.kind] = present
+            if table.cuts and table.kind not in cut_kinds:
+                cut_kinds.add(table.kind)
+                report_cuts(flags, table.cuts, 'a row that leaves them appears as "deleted"')
         sys.stdout.flush()
 
 

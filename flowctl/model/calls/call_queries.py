@@ -43,6 +43,8 @@ class CallFilter(Struct, frozen=True, kw_only=True):
     """Whether to include the relays of compositions, and among failed calls those that are caught
     or fail with a step.
     """
+    is_unretried: bool = False
+    """Whether to omit the calls that were retried in their runs by new calls."""
     ascending: bool = False
     """Whether the oldest calls come first, unless `sort` is given."""
     sort: str = ""

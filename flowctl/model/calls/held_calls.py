@@ -102,6 +102,8 @@ class HeldQuery(Struct, frozen=True):
     ids: Collection[str] | None = None
     run_id: str = ""
     due_before: datetime | None = None
+    is_undecided: bool = False
+    """Whether to omit approvals that are decided, but not yet released."""
 
 
 class HeldCount(Struct, frozen=True, kw_only=True):

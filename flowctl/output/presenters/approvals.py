@@ -6,11 +6,15 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import count, takewhile
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from flowctl.model.calls.approvals import Approval
+from flowctl.model.cuts import Cut, at_limit
 from flowctl.output.presenters.selection import Page, Selection
+from flowctl.output.render.basics.searches import RowFilter, search
 from flowctl.output.render.basics.table import Sheet, Table, tables
 from flowctl.output.render.calls.approvals import approval_sheet, approvals
-from flowctl.services.calls.approvals import find, pending, refusals, with_tags
+from flowctl.services.calls.approvals import count_pending, find, pending, refusals, with_tags
 from flowctl.services.control import Control
 
 _ROWS = 200
@@ -26,26 +30,64 @@ class Inbox(NamedTuple):
 
 
 def read_inbox(control: Control, which: Selection) -> Inbox:
-    """Return the oldest calls, or a later page of them."""
+    """Return the oldest calls that match, or a later page of them."""
     rows = max(which.rows, _ROWS)
-    waiting = _pending(control, which, rows, (which.page - 1) * rows)
+    skipped = (which.page - 1) * rows
+    searched = 0
+    if which.matching:
+        waiting, matches = _search(control, which, which.matching, rows, skipped)
+        cuts, searched = matches.cuts, matches.searched
+    else:
+        waiting = _pending(control, which, rows, skipped)
+        cuts = _cuts(control, which, len(waiting)) if skipped or len(waiting) == rows else ()
+
     denied = refusals(control, waiting)
-    now = control.clock.now()
-    table = approvals(waiting, now, page=which.page, is_cut=len(waiting) == rows, refusals=denied)
-    return Inbox(table, waiting, denied)
+    table = approvals(waiting, control.clock.now(), refusals=denied)
+    return Inbox(replace(table, cuts=cuts, searched=searched), waiting, denied)
+
+
+def _cuts(control: Control, which: Selection, listed: int) -> tuple[Cut, ...]:
+    total = count_pending(control, which.network, which.processor)
+    cut = at_limit(listed, "oldest", total)
+    if which.page > 1:
+        cut = cut._replace(note=f"page {which.page} has {listed:,} of {total:,}")
+    return (cut,) if total > listed else ()
+
+
+def _search(
+    control: Control, which: Selection, matching: RowFilter, rows: int, skipped: int
+) -> tuple[list[Approval], Table]:
+    """Return the matching calls, and their table."""
+    matches: dict[str, Approval] = {}
+    page: list[Approval] = []
+
+    def view(waiting: Sequence[Approval]) -> Table:
+        page[:] = waiting
+        return approvals(waiting, control.clock.now())
+
+    def keep(table: Table) -> Sequence[int]:
+        indexes = matching(table)
+        matches.update((page[index].id, page[index]) for index in indexes)
+        return indexes
+
+    table = search(tables(_pages(control, which), view), keep, rows, "oldest", skipped)
+    return [matches[name] for name in table.names], table
 
 
 def _pending(control: Control, which: Selection, rows: int, offset: int) -> list[Approval]:
     return with_tags(control, pending(control, which.network, which.processor, rows, offset))
 
 
-def _approvals(control: Control, which: Selection) -> Table:
-    return read_inbox(control, which).table
+def _pages(control: Control, which: Selection) -> Iterator[list[Approval]]:
+    return takewhile(bool, (_pending(control, which, _ROWS, offset) for offset in count(0, _ROWS)))
+
+
+def _approvals(control: Control, which: Selection, matching: RowFilter | None = None) -> Table:
+    return read_inbox(control, replace(which, matching=matching)).table
 
 
 def _all(control: Control, which: Selection) -> Iterator[Table]:
-    pages = (_pending(control, which, _ROWS, offset) for offset in count(0, _ROWS))
-    return tables(takewhile(bool, pages), lambda page: approvals(page, control.clock.now()))
+    return tables(_pages(control, which), lambda page: approvals(page, control.clock.now()))
 
 
 def _approval(control: Control, name: str) -> Sheet:
@@ -53,5 +95,5 @@ def _approval(control: Control, name: str) -> Sheet:
     return approval_sheet(approval, control.clock.now())
 
 
-PAGES = {"approval": Page(_approvals, _approval, _all)}
+PAGES = {"approval": Page(_approvals, _approval, _all, _approvals)}
 """Read by `kinds.py`, which imports this module by its name."""

@@ -13,7 +13,7 @@ from flowctl.model.addresses import address_of, dead_queue
 from flowctl.model.networks.embedding import with_totals
 from flowctl.model.networks.flow import Network, Socket
 from flowctl.output.presenters.selection import Page, Selection
-from flowctl.output.render.basics.table import Sheet, Table
+from flowctl.output.render.basics.table import Sheet, Table, bounded_table
 from flowctl.output.render.networks import flow_tables as flow_views
 from flowctl.services.cluster import locks, processors
 from flowctl.services.control import Control
@@ -76,12 +76,12 @@ def _describe_processor(control: Control, name: str) -> Sheet:
     event_query = events.EventQuery(
         kind="processor", object=processor.name, network=processor.network
     )
-    recorded = events.newest(control, event_query, limit=10)
+    recorded = events.listed(control, event_query, limit=10)
     tables = (
         *_wait_tables(control, processor_sockets),
         ("Deployments", fleet_views.deployments(deployments, now)),
         ("Workers", fleet_views.workers(workers, now)),
-        ("Events", traffic_views.events(recorded, now)),
+        ("Events", bounded_table(recorded, lambda rows: traffic_views.events(rows, now))),
     )
     newer = next((outdated.newest for outdated in library.find_outdated(control, [processor])), 0)
     sheet = flow_views.processor_sheet(processor, processor_sockets, tables, now, newer)

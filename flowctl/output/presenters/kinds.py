@@ -45,7 +45,12 @@ def page(control: Control, kind: str, which: Selection | None = None) -> Table:
         InvalidInput: a kind of this name cannot be listed.
     """
     which = _with_full_name(control, which or Selection())
-    return wording.table(control, _page_of(kind).table(control, which), which.network)
+    of_kind = _page_of(kind)
+    if of_kind.search and (matching := wording.row_filter(control, which.matching, which.network)):
+        table = of_kind.search(control, which, matching)
+    else:
+        table = of_kind.table(control, which)
+    return wording.table(control, table, which.network)
 
 
 def whole(control: Control, kind: str, which: Selection) -> Iterator[Table]:

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import suppress
 
 from flowctl.errors import Denied
+from flowctl.model.addresses import QueueName
 from flowctl.model.summaries import QueueRow, urgency
 from flowctl.output.presenters.selection import Page, Selection
-from flowctl.output.render.basics.table import Sheet, Table
+from flowctl.output.render.basics.searches import RowFilter, search
+from flowctl.output.render.basics.table import Sheet, Table, bounded_table, tables
 from flowctl.output.render.calls import call_tables as traffic_views
 from flowctl.output.render.cluster.health import with_findings
 from flowctl.output.render.networks import flow_tables as flow_views
 from flowctl.services.control import Control
-from flowctl.services.queues import orphaned_queues, queues, trash
+from flowctl.services.queues import hidden_messages, orphaned_queues, queues, trash
 from flowctl.services.waits import blocked_messages
 
 
@@ -26,6 +29,28 @@ def _queues(control: Control, which: Selection) -> Table:
     return flow_views.queues([*rows, *trashed], control.clock.now())
 
 
+def message_table(
+    control: Control,
+    queue: QueueName,
+    rows: int,
+    matching: RowFilter | None = None,
+    skipped: int = 0,
+) -> Table:
+    """Return the oldest messages of a queue that match, after the first `skipped`."""
+    if matching:
+        return search(message_pages(control, queue), matching, rows, "oldest", skipped)
+    oldest = queues.oldest(control, queue, rows, skipped)
+    return bounded_table(oldest, lambda page: traffic_views.messages(page, control.clock.now()))
+
+
+def message_pages(control: Control, queue: QueueName) -> Iterator[Table]:
+    """Yield all messages of a queue, a table for each page."""
+    return tables(
+        (hidden_messages.shown(control, queue, page) for page in queues.browse(control, queue)),
+        lambda page: traffic_views.messages(page, control.clock.now(), is_page=True),
+    )
+
+
 def _queue(control: Control, name: str) -> Sheet:
     now = control.clock.now()
     full = queues.find(control, name)
@@ -33,11 +58,11 @@ def _queue(control: Control, name: str) -> Sheet:
     (row,) = blocked_messages.explain_queues(
         control, rows or [QueueRow(full, "", orphaned_queues.LEFT, full)]
     )
-    waiting = []
+    oldest: tuple[tuple[str, Table], ...] = ()
     with suppress(Denied):  # everyone may see the length of a queue
-        waiting = queues.peek(control, full, limit=10) if row.total else []
-    oldest = ("Oldest messages", traffic_views.messages(waiting, now))
-    sheet = flow_views.row_sheet("queue", full, flow_views.QUEUES, row, now, oldest)
+        if row.total:
+            oldest = (("Oldest messages", message_table(control, full, 10)),)
+    sheet = flow_views.row_sheet("queue", full, flow_views.QUEUES, row, now, *oldest)
     return with_findings(sheet, filter(None, [blocked_messages.finding(row)]))
 
 

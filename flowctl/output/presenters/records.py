@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from datetime import datetime
 
 from msgspec.structs import replace
 
@@ -10,12 +11,21 @@ from flowctl.base.text.approval_links import hide_links_in_body
 from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import NotFound
 from flowctl.model.calls.call_queries import MOST_COUNTED, CallFilter
-from flowctl.model.calls.calls import Call
+from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.values import Value
+from flowctl.model.cuts import Cut, End, at_limit
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.output.presenters.selection import Page, Selection
-from flowctl.output.render.basics.table import Sheet, Table, builtin, page_footer, tables
+from flowctl.output.render.basics.searches import RowFilter, reverse, search
+from flowctl.output.render.basics.table import (
+    Sheet,
+    Table,
+    bounded_table,
+    builtin,
+    page_footer,
+    tables,
+)
 from flowctl.output.render.calls import call_tables as traffic_views
 from flowctl.output.render.calls.traces import separate_runs_text, trace_document
 from flowctl.output.render.networks import flow_tables as flow_views
@@ -25,6 +35,8 @@ from flowctl.services.object_names import scope
 from flowctl.services.records import call_pages, events, separate_runs, tags
 from flowctl.services.waits import waits
 
+_EVENTS = 100
+"""The least number of listed events."""
 _CALLS_OF_RUN = 15
 """The most calls in the details of a run, so that its summary stays on the screen."""
 
@@ -34,25 +46,46 @@ def _list_calls(control: Control, selection: Selection) -> Table:
     call_filter = _limit_filter(
         selection.calls, scope(control, selection.network), selection.rows, first
     )
-    call_filter, searched = _with_input_matches(control, call_filter)
+    call_filter, searched, cuts = _with_input_matches(control, call_filter)
     page, total = calls.page(control, call_filter)
     footer = page_footer(selection.page, selection.rows, total)
+    if page and len(page) < total:
+        cuts = (at_limit(len(page), _end(call_filter), total)._replace(note=footer), *cuts)
+        footer = ""
+
     results = call_pages.small_results(control, page) if selection.results else None
-    return traffic_views.calls(
+    table = traffic_views.calls(
         page,
         control.clock.now(),
         results=results,
         footer="\n".join(filter(None, [footer, searched])),
         total=total,
     )
+    return replace(table, cuts=cuts)
 
 
-def _with_input_matches(control: Control, call_filter: CallFilter) -> tuple[CallFilter, str]:
+def _end(call_filter: CallFilter) -> End:
+    if call_filter.sort:
+        return "first"
+    return "oldest" if call_filter.ascending else "newest"
+
+
+def _search_calls(control: Control, selection: Selection, matching: RowFilter) -> Table:
+    pages = _all_calls(control, selection, with_results=selection.results)
+    skipped = (selection.page - 1) * selection.rows
+    return search(pages, matching, selection.rows, _end(selection.calls), skipped)
+
+
+def _with_input_matches(
+    control: Control, call_filter: CallFilter
+) -> tuple[CallFilter, str, tuple[Cut, ...]]:
+    """Return the filter of the matches, with the note of a complete search or with its cut."""
     if not call_filter.input_text:
-        return call_filter, ""
+        return call_filter, "", ()
     from flowctl.services.records import input_search  # other listings do not need it
 
-    return input_search.resolve(control, call_filter)
+    matches, note, is_complete = input_search.resolve(control, call_filter)
+    return (matches, note, ()) if is_complete else (matches, "", (Cut(note),))
 
 
 def _limit_filter(call_filter: CallFilter, network: str, limit: int, offset: int) -> CallFilter:
@@ -130,7 +163,28 @@ def _omitted_calls(run_id: str, count: int) -> tuple[tuple[str, str], ...]:
 
 def _list_events(control: Control, selection: Selection) -> Table:
     query = events.EventQuery(network=selection.network)
-    return traffic_views.events(events.newest(control, query, 100), control.clock.now())
+    return event_table(control, query, max(selection.rows, _EVENTS), selection.matching)
+
+
+def event_table(
+    control: Control,
+    query: events.EventQuery,
+    rows: int,
+    matching: RowFilter | None = None,
+    render: Callable[[Sequence[Event], datetime], Table] = traffic_views.events,
+) -> Table:
+    """Return the newest events that match, oldest of them first."""
+
+    def view(page: Sequence[Event]) -> Table:
+        return render(page, control.clock.now())
+
+    if matching:
+        return reverse(search(tables(events.newest_pages(control, query), view), matching, rows))
+    return bounded_table(events.listed(control, query, rows), view)
+
+
+def _search_events(control: Control, selection: Selection, matching: RowFilter) -> Table:
+    return _list_events(control, replace(selection, matching=matching))
 
 
 def _describe_event(control: Control, name: str) -> Sheet:
@@ -142,20 +196,22 @@ def _describe_event(control: Control, name: str) -> Sheet:
     return flow_views.row_sheet("event", name, traffic_views.EVENTS, matches[0], now)
 
 
-def _all_calls(control: Control, selection: Selection) -> Iterator[Table]:
+def _all_calls(
+    control: Control, selection: Selection, *, with_results: bool = True
+) -> Iterator[Table]:
     call_filter = selection.calls
     call_filter = replace(
         call_filter, network=call_filter.network or scope(control, selection.network)
     )
     calls.refuse_slow(call_filter)
-    call_filter, searched = _with_input_matches(control, call_filter)
-    pages = tables(
-        call_pages.pages(control, call_filter),
-        lambda page: traffic_views.calls(
-            page, control.clock.now(), results=call_pages.small_results(control, page)
-        ),
-    )
-    return (replace(table, footer=searched) for table in pages)
+    call_filter, searched, cuts = _with_input_matches(control, call_filter)
+
+    def view(page: Sequence[Call]) -> Table:
+        results = call_pages.small_results(control, page) if with_results else None
+        table = traffic_views.calls(page, control.clock.now(), results=results, footer=searched)
+        return replace(table, cuts=cuts)
+
+    return tables(call_pages.pages(control, call_filter), view)
 
 
 def _all_events(control: Control, selection: Selection) -> Iterator[Table]:
@@ -164,7 +220,7 @@ def _all_events(control: Control, selection: Selection) -> Iterator[Table]:
 
 
 PAGES = {
-    "call": Page(_list_calls, _describe_call, _all_calls),
-    "event": Page(_list_events, _describe_event, _all_events),
+    "call": Page(_list_calls, _describe_call, _all_calls, _search_calls),
+    "event": Page(_list_events, _describe_event, _all_events, _search_events),
 }
 """Read by `kinds.py`, which imports this module by its name."""

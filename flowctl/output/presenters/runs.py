@@ -11,6 +11,7 @@ from flowctl.model.calls.run_queries import RunFilter, parse_statuses, parse_wai
 from flowctl.model.ids import RunId
 from flowctl.output.presenters.records import describe_run
 from flowctl.output.presenters.selection import Page, Selection
+from flowctl.output.render.basics.searches import RowFilter, search
 from flowctl.output.render.basics.table import Sheet, Table, tables
 from flowctl.output.render.calls import run_lists
 from flowctl.services.control import Control
@@ -41,14 +42,11 @@ def run_filter(selection: Selection) -> RunFilter:
 def _list_runs(control: Control, selection: Selection) -> Table:
     which = run_filter(selection)
     page = run_list.newest(control, which, selection.rows)
-    cut = f"only the {selection.rows:,} most recently active are listed; -r shows more"
-    notes = (
-        cut if page.has_more else "",
-        f"{run_list.CUT}; add a filter, or list all with -o json" if page.is_cut else "",
-        page.queued,
-    )
-    footer = "\n".join(filter(None, notes))
-    return run_lists.runs(page.runs, control.clock.now(), footer=footer)
+    return replace(run_lists.runs(page.runs, control.clock.now()), cuts=page.cuts)
+
+
+def _search_runs(control: Control, selection: Selection, matching: RowFilter) -> Table:
+    return search(_all_runs(control, selection), matching, selection.rows)
 
 
 def _all_runs(control: Control, selection: Selection) -> Iterator[Table]:
@@ -65,5 +63,5 @@ def _describe_run(control: Control, name: str) -> Sheet:
     return replace(sheet, document=sheet.document | {"approvals": approvals})
 
 
-PAGES = {"run": Page(_list_runs, _describe_run, _all_runs)}
+PAGES = {"run": Page(_list_runs, _describe_run, _all_runs, _search_runs)}
 """Read by `kinds.py`, which imports this module by its name."""

@@ -7,10 +7,12 @@ from itertools import count
 
 from msgspec.structs import replace
 
+from flowctl.model.cuts import at_limit
 from flowctl.model.networks.stored_schedules import ScheduleFilter
 from flowctl.model.summaries import ScheduleRow
 from flowctl.output.presenters import kinds
 from flowctl.output.presenters.selection import Page, Selection
+from flowctl.output.render.basics.searches import RowFilter, search
 from flowctl.output.render.basics.table import Sheet, Table
 from flowctl.output.render.networks import schedules as schedule_views
 from flowctl.services.calls import beat_entries, keyed_schedules, schedule_list, schedules
@@ -37,11 +39,19 @@ def _list_schedules(control: Control, selection: Selection) -> Table:
     shown = sum(bool(row.key) for row in rows)
     if selection.page == 1 and shown < schedules.PAGE_SIZE:
         return table
-    footer = (
-        f"{shown} of {keyed_schedules.count(control, schedule_filter):,} run-time schedules; "
-        "for others: flowctl ls schedules --task, --tag or --page"
-    )
-    return replace(table, footer=footer)
+
+    total = keyed_schedules.count(control, schedule_filter)
+    if shown == total:
+        return table
+
+    cut = at_limit(len(rows), "first", total + len(rows) - shown)
+    return replace(table, cuts=(cut._replace(note=f"{shown} of {total:,} run-time schedules"),))
+
+
+def _search_schedules(control: Control, selection: Selection, matching: RowFilter) -> Table:
+    rows = schedules.PAGE_SIZE
+    pages = _all_schedules(control, selection)
+    return search(pages, matching, rows, "first", (selection.page - 1) * rows)
 
 
 def _all_schedules(control: Control, selection: Selection) -> Iterator[Table]:
@@ -61,5 +71,5 @@ def _describe_schedule(control: Control, name: str) -> Sheet:
     return schedule_views.schedule_sheet(row, control.clock.now())
 
 
-PAGES = {"schedule": Page(_list_schedules, _describe_schedule, _all_schedules)}
+PAGES = {"schedule": Page(_list_schedules, _describe_schedule, _all_schedules, _search_schedules)}
 """Read by `kinds.py`, which imports this module by its name."""

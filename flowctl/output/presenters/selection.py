@@ -8,6 +8,7 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.output.render.basics.searches import RowFilter
 from flowctl.output.render.basics.table import Sheet, Table
 from flowctl.services.control import Control
 
@@ -32,6 +33,8 @@ class Selection(Struct, frozen=True, kw_only=True):
     """Whether to include small results of calls."""
     needs_cells: bool = True
     """False if only the documents and names of a complete listing are used."""
+    matching: RowFilter | None = None
+    """Selects the rows of a long listing before it is cut; a complete one is not filtered."""
 
 
 class Page(NamedTuple):
@@ -41,3 +44,5 @@ class Page(NamedTuple):
     sheet: Callable[[Control, str], Sheet]
     everything: Callable[[Control, Selection], Iterator[Table]] | None = None
     """The complete listing in pages, if the number of objects is unlimited."""
+    search: Callable[[Control, Selection, RowFilter], Table] | None = None
+    """The matching rows, if the number of objects is unlimited."""

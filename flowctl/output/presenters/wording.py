@@ -11,6 +11,7 @@ from functools import cache, partial
 from msgspec.structs import replace
 
 from flowctl.model.networks.words import GATHER, OF_RECIPES, Words
+from flowctl.output.render.basics.searches import RowFilter
 from flowctl.output.render.basics.table import Column, Document, Sheet, Table
 from flowctl.services import object_names
 from flowctl.services.control import Control
@@ -37,6 +38,11 @@ def table(control: Control, listed: Table, network: str = "") -> Table:
     if not _names_kinds(listed):
         return listed
     return _table(listed, object_names.words(control, object_names.scope(control, network)))
+
+
+def row_filter(control: Control, matching: RowFilter | None, network: str = "") -> RowFilter | None:
+    """Return a filter that compares the cells as the user sees them."""
+    return matching and (lambda page: matching(table(control, page, network)))
 
 
 def event(document: Document, words: Words) -> Document:

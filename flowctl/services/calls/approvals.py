@@ -41,6 +41,7 @@ from flowctl.model.calls.tags import Selector
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right, Role, Token
 from flowctl.model.cluster.journal import Author
+from flowctl.model.cuts import Bounded, bounded
 from flowctl.model.ids import CallId, is_id
 from flowctl.model.networks.flow import Socket
 from flowctl.services import change_log
@@ -55,6 +56,7 @@ MAX_NAME = 80
 """Characters of the name that the user of a link, or a program, gives."""
 _AT_ONCE = 500
 """IDs in one query."""
+_UNDECIDED = HeldQuery(reason=HoldReason.APPROVAL, is_undecided=True)
 
 
 def pending(
@@ -64,17 +66,34 @@ def pending(
 
     `name` is that of a processor or socket.
     """
-    query = HeldQuery(network=scope(control, network), reason=HoldReason.APPROVAL)
-    if name:
-        sockets = control.store.flows.sockets(query.network)
-        queries = [
-            structs.replace(query, socket=socket.queue)
-            for socket in sockets
-            if name in (socket.processor, socket.name)
-        ]
-        undecided = [call for part in queries for call in _undecided(control, part, limit + offset)]
-        return _approvals(control, sorted(undecided, key=lambda call: call.since)[offset:][:limit])
-    return _approvals(control, _undecided(control, query, limit, offset))
+    queries = _queries(control, network, name)
+    if len(queries) == 1:
+        held = stored_calls.held_calls(control, queries[0], limit=limit, offset=offset)
+        return _approvals(control, held)
+
+    held = [
+        call
+        for query in queries
+        for call in stored_calls.held_calls(control, query, limit=limit + offset)
+    ]
+    return _approvals(control, sorted(held, key=lambda call: call.since)[offset:][:limit])
+
+
+def count_pending(control: Control, network: str = "", name: str = "") -> int:
+    """Return the number of all calls that `pending` selects."""
+    queries = _queries(control, network, name)
+    return sum(row.count for query in queries for row in stored_calls.count_held(control, query))
+
+
+def _queries(control: Control, network: str, name: str) -> list[HeldQuery]:
+    query = structs.replace(_UNDECIDED, network=scope(control, network))
+    if not name:
+        return [query]
+    return [
+        structs.replace(query, socket=socket.queue)
+        for socket in control.store.flows.sockets(query.network)
+        if name in (socket.processor, socket.name)
+    ]
 
 
 def with_tags(control: Control, approvals: Sequence[Approval]) -> list[Approval]:
@@ -99,23 +118,22 @@ def refusals(control: Control, approvals: Sequence[Approval]) -> dict[str, str]:
 
 def pending_at(
     control: Control, socket: Socket, *, tags: Selector, run_id: str, limit: int
-) -> list[Approval]:
+) -> Bounded[Approval]:
     """Return the oldest calls that wait at one approval: of all runs, or of some."""
     if limit < 1:
         raise InvalidInput(f"invalid limit {limit}: expected 1 or more")
-    ids = control.store.traffic.approvals.undecided(socket.queue, tags, run_id, limit)
+    undecided = control.store.traffic.approvals.undecided
+    ids, cuts = bounded(lambda count: undecided(socket.queue, tags, run_id, count), limit, "oldest")
     held = []
     for start in range(0, len(ids), _AT_ONCE):
-        query = HeldQuery(ids=ids[start : start + _AT_ONCE], reason=HoldReason.APPROVAL)
-        held += _undecided(control, query, _AT_ONCE)
-    return _approvals(control, held)
+        query = structs.replace(_UNDECIDED, ids=ids[start : start + _AT_ONCE])
+        held += stored_calls.held_calls(control, query, limit=_AT_ONCE)
+    return Bounded(_approvals(control, held), cuts)
 
 
-def _undecided(control: Control, query: HeldQuery, limit: int, offset: int = 0) -> list[HeldCall]:
+def _undecided(control: Control, query: HeldQuery, limit: int) -> list[HeldCall]:
     """Return the held calls of a query that have no decision yet."""
-    held = stored_calls.held_calls(control, query, limit=limit, offset=offset)
-    decided = control.store.traffic.approvals.decisions([call.message.id for call in held])
-    return [call for call in held if call.message.id not in decided]
+    return stored_calls.held_calls(control, structs.replace(query, is_undecided=True), limit=limit)
 
 
 def _approvals(control: Control, held: Sequence[HeldCall]) -> list[Approval]:

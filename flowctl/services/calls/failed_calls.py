@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from itertools import islice
 
 from msgspec import Struct, structs
 
@@ -36,8 +35,6 @@ from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog, queues
 from flowctl.services.records import call_pages, tags
 
-_MIN_SEARCHED = 10_000
-"""The minimum number of failures that are searched for those without a retry."""
 _MOST_RUNS = 100_000
 
 
@@ -66,8 +63,7 @@ def failures(control: Control, which: Choice) -> list[Call]:
         return [_require_failed(control, name) for name in which.names]
     limit = which.filter.limit
     failed: list[Call] = []
-    most_pages = -(-max(limit, _MIN_SEARCHED) // call_pages.ROWS)  # rounded up
-    for page in islice(failure_pages(control, which), most_pages):
+    for page in failure_pages(control, which):
         failed += page
         if len(failed) >= limit:
             break
@@ -76,18 +72,32 @@ def failures(control: Control, which: Choice) -> list[Call]:
 
 def failure_pages(control: Control, which: Choice) -> Iterator[list[Call]]:
     """Yield all failed calls of a selection without IDs in pages, newest first."""
+    for page in call_pages.pages(control, _call_filter(control, which)):
+        yield [call for call in page if which.type in ("", _failure_type(call))]
+
+
+def count_by_error(control: Control, which: Choice) -> list[tuple[Call, int]]:
+    """Return the newest call of each socket and exception, newest first, with the number of all."""
+    counts = control.store.failure_groups.count(_call_filter(control, which))
+    newest = {call.id: call for call in control.store.traffic.calls.find(list(counts))}
+    return [
+        (newest[call_id], count)
+        for call_id, count in counts.items()
+        if call_id in newest and which.type in ("", _failure_type(newest[call_id]))
+    ]
+
+
+def _call_filter(control: Control, which: Choice) -> CallFilter:
     which = _with_full_name(control, which)
-    call_filter = structs.replace(
+    return structs.replace(
         which.filter,
         network=which.filter.network or scope(control),
         processor=which.processor,
         socket=which.socket,
         status=(CallStatus.FAILED,),
         text=which.type,
+        is_unretried=not which.repeated,
     )
-    for page in call_pages.pages(control, call_filter):
-        matching = [call for call in page if not which.type or _failure_type(call) == which.type]
-        yield matching if which.repeated else not_retried(control, matching)
 
 
 def _with_full_name(control: Control, which: Choice) -> Choice:

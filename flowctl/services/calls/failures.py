@@ -17,14 +17,12 @@ from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import FailureGroup
 from flowctl.planning.causes.explaining import compare
-from flowctl.services.calls import failed_calls, reported_failures
+from flowctl.services.calls import failed_calls
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog
 from flowctl.services.records import call_pages
 
-MOST = 2_000
-"""The maximum number of failures that are grouped, newest first."""
 ALL = 100_000
 """The limit where all failures of a group are requested."""
 _ANY = CallFilter()
@@ -47,7 +45,7 @@ def groups(control: Control, network: str = "", within: CallFilter = _ANY) -> li
     chosen = scope(control, network)
     summed = _by_kind(control, failed_calls.Choice(filter=replace(within, network=chosen)))
     letters = _letters(control, chosen)
-    shown = [_group(*key, calls, letters) for key, calls in summed.items()]
+    shown = [_group(newest, count, letters) for newest, count in summed.values()]
     shown_sockets = {(group.network, group.socket) for group in shown}
     return shown + [
         FailureGroup(name, socket, "", 0, count, None, "calls no longer on record")
@@ -66,27 +64,23 @@ def message_of(call: Call) -> str:
     return call.failure.message if call.failure else ""
 
 
-def _by_kind(control: Control, which: failed_calls.Choice) -> dict[ErrorKind, list[Call]]:
-    by_kind: dict[ErrorKind, list[Call]] = {}
-    chosen = failed_calls.failures(
-        control, replace(which, filter=replace(which.filter, limit=MOST))
-    )
-    for call in reported_failures.at_steps(control, chosen):
-        by_kind.setdefault(kind_of(call), []).append(call)
+def _by_kind(control: Control, which: failed_calls.Choice) -> dict[ErrorKind, tuple[Call, int]]:
+    """Return the newest call of each kind of error, and the number of all."""
+    by_kind: dict[ErrorKind, tuple[Call, int]] = {}
+    # The database tells a reserved type that a task has raised from flowctl's own.
+    for call, count in failed_calls.count_by_error(control, which):
+        newest, newer = by_kind.get(kind_of(call), (call, 0))
+        by_kind[kind_of(call)] = newest, newer + count
     return by_kind
 
 
 def _group(
-    network: str,
-    socket: SocketName,
-    kind: str,
-    calls: list[Call],
-    letters: Mapping[tuple[str, SocketName], int] | None,
+    newest: Call, count: int, letters: Mapping[tuple[str, SocketName], int] | None
 ) -> FailureGroup:
-    newest = calls[0]
+    network, socket, exception = kind_of(newest)
     held = None if letters is None else letters.get((network, socket), 0)
     return FailureGroup(
-        network, socket, kind, len(calls), held, newest.finished_at, message_of(newest), newest
+        network, socket, exception, count, held, newest.finished_at, message_of(newest), newest
     )
 
 
@@ -138,21 +132,18 @@ def is_explainable(kind: ErrorKind) -> bool:
 
 
 def explain(control: Control, which: failed_calls.Choice) -> tuple[list[Explanation], str]:
-    """Explain each kind of error among the newest selected failures, the most frequent first.
+    """Explain each kind of error among the selected failures, the most frequent first.
 
     The second value names what was left out, if anything.
     """
     by_kind = _by_kind(control, which)
-    kinds = sorted(filter(is_explainable, by_kind), key=lambda kind: -len(by_kind[kind]))
+    kinds = sorted(filter(is_explainable, by_kind), key=lambda kind: -by_kind[kind][1])
     explained = [
         explain_kind(control, kind, message_of(by_kind[kind][0]), which.filter)
         for kind in kinds[:MOST_EXPLAINED]
     ]
     if more := len(kinds[MOST_EXPLAINED:]):
         return explained, f"{more} more of the {len(kinds)} kinds of errors were not explained"
-    is_cut = sum(map(len, by_kind.values())) == MOST and not (which.socket and which.type)
-    if is_cut:
-        return explained, f"only errors among the newest {MOST:,} failures were explained"
     return explained, ""
 
 

@@ -45,6 +45,8 @@ class Piece(Struct, frozen=True, kw_only=True):
     """The agents whose logs are missing."""
     first: bool = False
     """Whether this is the first batch, which contains older lines."""
+    is_cut: bool = False
+    """Whether the logs have matching lines before those of a first batch, or may have."""
 
 
 class Tail:
@@ -54,6 +56,7 @@ class Tail:
         self._filter = log_filter
         self._most = most
         self._names = _names_pattern(log_filter.names)
+        self._matches_text = logs.matcher(log_filter)
         self._offsets: dict[Path, int] = {}
         self._first = True
 
@@ -61,12 +64,14 @@ class Tail:
         """Return the lines since the last call; at first, the existing ones."""
         new_lines: list[Line] = []
         dropped = 0
+        is_cut = False
         for file in logs.files(control.settings.paths.logs, self._filter):
             lines, left = self._read_new_lines(file)
             # What functions print has their socket as its source, but belongs to their worker, too.
             source = logs.source_of(file)
             new_lines += [line for line in lines if self._matches(line, source)]
             dropped += left
+            is_cut |= self._first and self._lacks_earlier(file, lines)
         new_lines = logs.in_order(new_lines)
         came = len(new_lines) + dropped
         if len(new_lines) > self._most:
@@ -80,7 +85,14 @@ class Tail:
             dropped=0 if first else dropped,
             at=control.clock.monotonic(),
             first=first,
+            is_cut=is_cut or (first and dropped > 0),
         )
+
+    def _lacks_earlier(self, file: Path, lines: Sequence[Line]) -> bool:
+        """Return whether a log may have matching lines before these, which were read first."""
+        since = self._filter.since
+        begins_earlier = bool(since and lines and lines[0].at < since)
+        return not begins_earlier and logs.has_earlier_lines(file, BACK)
 
     def _read_new_lines(self, file: Path) -> tuple[list[Line], int]:
         """Return the new lines of a log, and the number of dropped lines."""
@@ -107,8 +119,7 @@ class Tail:
         return logs.parse(logs.source_of(file), raw.decode(errors="replace"), changed), left
 
     def _matches(self, line: Line, log: str) -> bool:
-        since = self._filter.since
-        if since is not None and line.at < since:
+        if not self._matches_text(line):
             return False
         return self._names is None or bool(self._names.search(f"{log} {line.source} {line.text}"))
 

@@ -29,6 +29,7 @@ from flowctl.base.text.terminal_text import final_text, without_sequences
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
+from flowctl.model.cuts import Bounded, at_limit
 from flowctl.model.ids import suggest_id
 from flowctl.model.networks.naming import nearest
 from flowctl.model.networks.short_names import shortest_names
@@ -36,9 +37,9 @@ from flowctl.services import object_names
 from flowctl.services.control import Control
 
 MOST_BYTES = 4_000_000
-"""The number of bytes read from the end of each file."""
+"""The number of bytes that are read first from the end of each file."""
 _MOST_CALLS = 500
-_MOST_RUNS = 10_000
+_ALL_RUNS = 2**31 - 1
 _MOST_UNTAGGED = 2000
 _ID = lazy_compile("[0-9a-f]{32}")
 _LONG = timedelta(days=1)
@@ -99,25 +100,69 @@ class Filter(Struct, frozen=True, kw_only=True):
 
 
 def read(
-    control: Control, log_filter: Filter, limit: int = 0, others: Sequence[Line] = ()
-) -> list[Line]:
+    control: Control,
+    log_filter: Filter,
+    limit: int = 0,
+    others: Sequence[Line] = (),
+    select: Callable[[list[Line]], list[Line]] = list,
+) -> Bounded[Line]:
     """Return lines oldest first; with `limit` only the newest ones.
 
-    `others` are already filtered lines of other hosts.
+    `others` are already filtered lines of other hosts. `select` is a further filter.
 
     Raises:
         InvalidInput: the expression cannot be read.
     """
+    folder = control.settings.paths.logs
+    names = log_filter.names
+    logs = [file for file in files(folder, log_filter) if _may_mention(source_of(file), names)]
+    tails = {file: _tail(file) for file in logs}
+    printed = list(_printed_lines(control, log_filter))
+
+    def merged() -> list[Line]:
+        streams = [*(_lines_about(lines, names) for lines in tails.values()), list(others)]
+        return select(_merge(control, log_filter, streams, printed))
+
+    lines = merged()
+    has_enough = 0 < limit < len(lines)
+    begin = lines[-limit - 1].at if has_enough else log_filter.since or _EARLIEST
+    too_short = [
+        file
+        for file, tail in tails.items()
+        if has_earlier_lines(file, MOST_BYTES) and not (tail and tail[0].at < begin)
+    ]
+    if too_short:
+        for file in too_short:
+            tails[file] = _tail(_rotated(file), is_whole=True) + _tail(file, is_whole=True)
+        lines = merged()
+
+    if 0 < limit < len(lines):
+        return Bounded(lines[-limit:], (at_limit(limit),))
+    return Bounded(lines)
+
+
+def _merge(
+    control: Control, log_filter: Filter, streams: list[list[Line]], printed: Sequence[Line]
+) -> list[Line]:
+    """Return the matching lines by time, with the recorded output of the calls that logged none."""
     matches = matcher(log_filter)
-    streams = [*_tails(control.settings.paths.logs, log_filter), list(others)]
     streams = of_tagged_runs(control, log_filter, streams)
     logged_calls = {line.call_id for lines in streams for line in lines}
-    streams.append(
-        [line for line in _printed_lines(control, log_filter) if line.call_id not in logged_calls]
-    )
+    streams.append([line for line in printed if line.call_id not in logged_calls])
     streams = [[line for line in lines if matches(line)] for lines in streams]
-    lines = list(heapq.merge(*map(in_order, streams), key=_AT))
-    return lines[-limit:] if limit else lines
+    return list(heapq.merge(*map(in_order, streams), key=_AT))
+
+
+def has_earlier_lines(file: Path, size: int) -> bool:
+    """Return whether a log has lines before its last `size` bytes, perhaps in its rotated file."""
+    try:
+        return file.stat().st_size > size or _rotated(file).exists()
+    except OSError:
+        return False
+
+
+def _rotated(file: Path) -> Path:
+    return file.with_name(f"{file.name}.1")
 
 
 def of_tagged_runs(
@@ -129,7 +174,7 @@ def of_tagged_runs(
     """
     if not (log_filter.tags and any(streams)):
         return streams
-    matches = control.store.tags.matches(log_filter.tags, log_filter.network, _MOST_RUNS)
+    matches = control.store.tags.matches(log_filter.tags, log_filter.network, _ALL_RUNS)
     runs = {match.run_id for match in matches}
     return [
         [line for line in lines if not runs.isdisjoint([line.run_id, *_ID.findall(line.text)])]
@@ -241,20 +286,14 @@ def network_of(worker: str) -> str:
 
 def source_of(file: Path) -> str:
     """Return the source name of a log file."""
-    return unquote(file.stem)
+    return unquote(file.name.removesuffix(".1").removesuffix(".log"))
 
 
-def _tails(folder: Path, log_filter: Filter) -> Iterator[list[Line]]:
-    for file in files(folder, log_filter):
-        if _may_mention(source_of(file), log_filter.names):
-            yield _lines_about(_tail(file), log_filter.names)
-
-
-def _tail(file: Path) -> list[Line]:
+def _tail(file: Path, *, is_whole: bool = False) -> list[Line]:
     try:
         with file.open("rb") as stream:
             size = stream.seek(0, 2)
-            stream.seek(max(0, size - MOST_BYTES))
+            stream.seek(0 if is_whole else max(0, size - MOST_BYTES))
             text = stream.read().decode(errors="replace")
             changed = _modification_time(stream)
     except OSError:

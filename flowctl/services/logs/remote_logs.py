@@ -18,12 +18,13 @@ from flowctl.base.clock import boot_id
 from flowctl.base.daemons.workers import agent_folder, agent_lock
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.cluster.requests import Request, RequestKind
+from flowctl.model.cuts import Cut
 from flowctl.model.states import AgentStatus
 from flowctl.services.control import Control
 from flowctl.services.daemon_requests import OpenRequest, respond
 from flowctl.services.logs import logs
 from flowctl.services.logs.log_tail import Piece, Tail
-from flowctl.services.logs.logs import Filter, Line, in_order, matcher
+from flowctl.services.logs.logs import Filter, Line, in_order
 
 LIFETIME = 30.0
 """Seconds after which a request expires."""
@@ -54,6 +55,8 @@ class Report(msgspec.Struct, frozen=True, kw_only=True):
     """Whether all existing lines have been sent."""
     same: bool = False
     """Whether the requesting client reads the same files itself."""
+    is_cut: bool = False
+    """As in `Piece`."""
 
 
 _FILTER = decoding.json_decoder(Filter)
@@ -88,7 +91,7 @@ class LogResponse:
         """Send new lines, or an empty report if there are none."""
         now = control.clock.monotonic()
         reports = [] if self._same and self._sent_at > 0 else list(self._reports(control))
-        is_news = any(report.lines or report.dropped for report in reports)
+        is_news = any(report.lines or report.dropped or report.is_cut for report in reports)
         if reports and (is_news or now >= self._sent_at + SIGN):
             respond(control.store, self._request_id, *reports)
             self._sent_at = now
@@ -98,8 +101,7 @@ class LogResponse:
             yield Report(agent=self._agent, place=self._place, same=True)
             return
         piece = self._tail.poll(control)
-        matches = matcher(self._filter)
-        lines = [line for line in piece.lines if matches(line)]
+        lines = piece.lines
         for begin in range(0, max(1, len(lines)), _LETTER_LINES):
             is_last = begin + _LETTER_LINES >= len(lines)
             yield Report(
@@ -109,6 +111,7 @@ class LogResponse:
                 came=piece.came if is_last else 0,
                 dropped=piece.dropped if is_last else 0,
                 whole=is_last,
+                is_cut=piece.is_cut,
             )
 
 
@@ -131,6 +134,16 @@ class HostLogs:
         self._speakers: dict[str, str] = {}
         """The agent whose reports are used, by folder."""
         self._renewed_at = now
+        self._cut_agents: set[str] = set()
+
+    @property
+    def cuts(self) -> tuple[Cut, ...]:
+        """The hosts that have sent only the end of their logs."""
+        remedy = "`flowctl logs` on its host reads all"
+        return tuple(
+            Cut(f"agent {agent} has sent only the newest lines; {remedy}")
+            for agent in sorted(self._cut_agents)
+        )
 
     def take(self, control: Control) -> Piece:
         """Return the new lines, and the delay of the slowest host."""
@@ -143,6 +156,7 @@ class HostLogs:
 
     def _piece(self, reports: list[Report], now: float) -> Piece:
         reports = [report for report in reports if self._is_news(report, now)]
+        self._cut_agents |= {report.agent for report in reports if report.is_cut}
         quiet = max((now - at for at in self._last_answer_at.values()), default=0.0)
         silent = [name for name, at in self._last_answer_at.items() if now - at > _ABSENT]
         return Piece(
@@ -152,6 +166,7 @@ class HostLogs:
             at=now,
             lag=quiet if quiet > QUIET else 0.0,
             unread=tuple(sorted([*self._absent, *silent])),
+            is_cut=any(report.is_cut for report in reports),
         )
 
     def _is_news(self, report: Report, now: float) -> bool:
@@ -256,4 +271,5 @@ class MergedLogs:
             dropped=here.dropped + there.dropped,
             lag=there.lag,
             unread=there.unread,
+            is_cut=here.is_cut or there.is_cut,
         )

@@ -19,14 +19,13 @@ from flowctl.services.control import Control
 from flowctl.services.networks import rollout_ends
 from flowctl.services.object_names import refuse_unknown, scope
 
-_LISTED = 200
 _LATE = 60.0
 """Seconds after the time limit of a rollout at which waiting for a scheduler ends."""
 
 
 def list_rollouts(control: Control, network: str = "", processor: str = "") -> list[Rollout]:
-    """Return the latest rollouts, newest first."""
-    latest = control.store.rollouts.latest(scope(control, network), _LISTED)
+    """Return the rollouts, newest first; few of each network are kept."""
+    latest = control.store.rollouts.latest(scope(control, network), None)
     return [rollout for rollout in latest if processor in ("", *rollout.previous)]
 
 

@@ -46,6 +46,7 @@ from flowctl.model.calls.messages import Message
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Shift
 from flowctl.model.cluster.queue_requests import page_after
+from flowctl.model.cuts import Bounded, at_limit, bounded
 from flowctl.model.ids import suggest_id
 from flowctl.model.networks.flow import Plug, Socket, Topology
 from flowctl.model.networks.naming import nearest, resolve_target, with_queue
@@ -239,6 +240,19 @@ def peek(control: Control, queue: QueueName, *, limit: int = 50, offset: int = 0
     A queue that does not exist yet is empty. Hidden inputs are replaced by their stand-ins.
     """
     return hidden_messages.shown(control, queue, _read(control, queue, limit, offset))
+
+
+def oldest(control: Control, queue: QueueName, limit: int, offset: int = 0) -> Bounded[Message]:
+    """Return the same as `peek`, with the number of all messages if there are more."""
+    read = bounded(lambda count: peek(control, queue, limit=count, offset=offset), limit)
+    if not read.cuts:
+        return read
+
+    depth = backlog.depths(control, [queue]).get(queue)
+    cut = at_limit(limit, "oldest", depth.total - depth.unacked if depth else 0)
+    if offset:
+        cut = cut._replace(note=f"only {limit:,} after the oldest {offset:,} are listed")
+    return Bounded(read.rows, (cut,))
 
 
 def _read(control: Control, queue: QueueName, limit: int, offset: int) -> list[Message]:

@@ -12,6 +12,7 @@ from msgspec import Struct
 from flowctl.model.calls.call_events import DATA, reported_progress
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.dropped_sends import DROPPED_SENDS, DroppedSends, read_dropped_sends
+from flowctl.model.cuts import Bounded, bounded
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 
@@ -30,6 +31,23 @@ class EventQuery(Struct, frozen=True, kw_only=True):
 def newest(control: Control, which: EventQuery, limit: int = 100) -> list[Event]:
     """Return the newest events, oldest of them first."""
     return _list_events(control, which, limit=limit, newest=True)
+
+
+def listed(control: Control, which: EventQuery, limit: int) -> Bounded[Event]:
+    """Return the same as `newest`, and whether there are earlier ones."""
+    rows, cuts = bounded(lambda count: newest(control, which, count)[::-1], limit)
+    return Bounded(rows[::-1], cuts)
+
+
+def newest_pages(control: Control, which: EventQuery, rows: int = 500) -> Iterator[Sequence[Event]]:
+    """Yield all events in pages, newest first."""
+    network = scope(control, which.network)
+    page: Sequence[Event] = newest(control, which, rows)[::-1]
+    while page:
+        yield page
+        page = control.store.events.before(
+            page[-1].id, rows, which.since, kind=which.kind, object=which.object, network=network
+        )
 
 
 def of_call(control: Control, call_id: str, limit: int) -> list[Event]:

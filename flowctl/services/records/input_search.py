@@ -25,8 +25,10 @@ _PAGE = 500
 _LONGEST_TEXT = 1000
 
 
-def resolve(control: Control, call_filter: CallFilter) -> tuple[CallFilter, str]:
+def resolve(control: Control, call_filter: CallFilter) -> tuple[CallFilter, str, bool]:
     """Return a filter with the calls that have its `input_text`, and how far the search has read.
+
+    The third value is whether it has read all inputs.
 
     Raises:
         Denied: the account may not read payloads.
@@ -48,7 +50,7 @@ def resolve(control: Control, call_filter: CallFilter) -> tuple[CallFilter, str]
         if cursor is None or is_at_limit or SystemClock.monotonic() > end:
             break
     note = _describe(searched, unreadable, cursor[0] if cursor else None, control.clock.now())
-    return replace(call_filter, input_text="", ids=tuple(matches)), note
+    return replace(call_filter, input_text="", ids=tuple(matches)), note, not (cursor or unreadable)
 
 
 def _check(control: Control, text: str) -> None:

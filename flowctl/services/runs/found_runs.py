@@ -37,6 +37,7 @@ from flowctl.model.calls.runs import OF_OPEN_RECORD, RunStatus, SentCall
 from flowctl.model.calls.tags import FoundRun, Match, RunLocation, Selector
 from flowctl.model.calls.values import NULL
 from flowctl.model.calls.wait_reasons import STATUS_OF_HELD
+from flowctl.model.cuts import Bounded, bounded
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.naming import resolve_target
 from flowctl.model.states import CallStatus
@@ -59,9 +60,10 @@ _SHORT_QUEUE = 200
 """Dead letters up to which a queue is searched for a call; RabbitMQ has to deliver them all."""
 
 
-def find(control: Control, selector: Selector, limit: int = ROWS) -> list[FoundRun]:
+def find(control: Control, selector: Selector, limit: int = ROWS) -> Bounded[FoundRun]:
     """Return the newest runs that match a selector."""
-    return [describe(control, match) for match in tags.matches(control, selector, limit)]
+    matches, cuts = bounded(lambda count: tags.matches(control, selector, count), limit)
+    return Bounded([describe(control, match) for match in matches], cuts)
 
 
 def describe(control: Control, match: Match) -> FoundRun:

@@ -27,6 +27,7 @@ from flowctl.model.calls.run_queries import OPEN, RunFilter
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.calls.tags import Match
 from flowctl.model.calls.values import Value
+from flowctl.model.cuts import Cut, at_limit
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.listed_runs import ListedRun
 from flowctl.model.summaries import RunRow
@@ -69,10 +70,17 @@ class RunPage(NamedTuple):
     """A note about the queued runs that are not listed."""
 
     @property
-    def notes(self) -> list[str]:
+    def cuts(self) -> tuple[Cut, ...]:
         """The reasons why matching runs may be missing."""
-        notes = (CUT if self.is_cut else "", "" if self.has_more else self.queued)
-        return [note for note in notes if note]
+        cuts = []
+        if self.has_more:
+            note = f"only the {len(self.runs):,} most recently active are listed"
+            cuts.append(at_limit(len(self.runs))._replace(note=note))
+        if self.is_cut:
+            cuts.append(Cut(f"{CUT}; add a filter, or list all with `flowctl ls runs -o json`"))
+        if self.queued:
+            cuts.append(Cut(self.queued))
+        return tuple(cuts)
 
 
 def newest(control: Control, run_filter: RunFilter, rows: int) -> RunPage:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from peewee import SQL, Case
+from peewee import SQL, Case, fn
 
 from flowctl.model.addresses import address_of
 from flowctl.model.calls.call_queries import CallFilter
@@ -23,6 +23,7 @@ from flowctl.state.db.traffic_tables import (
     HAS_EXPECTED_FAILURE,
     IS_UNFINISHED,
     CallRow,
+    SettlementRow,
 )
 from flowctl.state.networks.name_changes import calls_under_all_names
 from flowctl.state.records.tags import calls_tagged
@@ -54,6 +55,8 @@ def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
     where += _period(call_filter)
     if call_filter.text:
         where.append(_mentions(call_filter.text))
+    if call_filter.is_unretried:
+        where.append(~_is_retried())
     if call_filter.ids is not None:
         where.append(among(database, CallRow.id, call_filter.ids))
     if call_filter.tags:
@@ -118,6 +121,16 @@ def _own_work(call_filter: CallFilter) -> list[Any]:
         return []
     is_failed = call_filter.status == (CallStatus.FAILED,)
     return [~NEEDS_NO_ATTENTION if is_failed else previous_release.NOT_RELAY]
+
+
+def _is_retried() -> Any:
+    """Return the condition that a new call of its run does the work of a call."""
+    row = SettlementRow
+    has_new_call = (row.successor != "") & (row.successor != row.call_id)
+    retries = row.select(SQL("1")).where(
+        row.call_id == CallRow.id, row.kind == "retried", has_new_call
+    )
+    return fn.EXISTS(retries)
 
 
 def _ran_by(call_filter: CallFilter) -> list[Any]:

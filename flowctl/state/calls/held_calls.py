@@ -32,7 +32,7 @@ from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import encode, micros, moment
 from flowctl.state.db.rows import count, delete, select, update, within
 from flowctl.state.db.tables import SocketRow, columns
-from flowctl.state.db.traffic_tables import CallRow, HeldCallRow
+from flowctl.state.db.traffic_tables import CallRow, DecisionRow, HeldCallRow
 from flowctl.state.networks.canvas_deletion import IS_KEPT
 from flowctl.state.networks.removal import detach_held_calls
 
@@ -208,6 +208,9 @@ def _selection(query: HeldQuery) -> list[Any]:
         where.append(row.call_id.in_(sorted(query.ids)))
     if query.due_before:
         where.append(row.due_at <= query.due_before)
+    if query.is_undecided:
+        decision = DecisionRow.select(SQL("1")).where(DecisionRow.call_id == row.call_id)
+        where.append(~fn.EXISTS(decision))
     if query.reason in UNTIL_DECIDED:  # nobody can decide at a removed socket
         where.append(row.socket.in_(SocketRow.select(SocketRow.queue)))
     if query.run_id:

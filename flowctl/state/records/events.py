@@ -76,6 +76,19 @@ class Events(Repository):
         return events[::-1] if newest else events
 
     @reading
+    def before(
+        self, before_id: int, limit: int, since: datetime | None, *, kind: str, **names: str
+    ) -> Sequence[Event]:
+        """Return the events before an ID, newest first; `names` are `object` and `network`."""
+        where = [*within(EventRow, kind=kind, **names), EventRow.id < before_id]
+        if since:
+            where.append(EventRow.at >= since)
+        where += [*_by_index(kind), *_listing_condition(kind)]
+        return load(
+            self.database, Event, EventRow, *where, order=(EventRow.id.desc(),), limit=limit
+        )
+
+    @reading
     def emitted(
         self, network: str, processor: str, since: datetime, limit: int
     ) -> Sequence[tuple[datetime, str]]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Any, ClassVar
 
 from msgspec.structs import replace
@@ -30,6 +31,8 @@ from flowctl.output.render.basics.listing import (
     next_order,
     select_columns,
 )
+from flowctl.output.render.basics.searches import RowFilter
+from flowctl.output.render.basics.table import Table
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.tui.core.background_reads import Read
@@ -40,6 +43,8 @@ from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.grid import Grid
 
 FIRST_NETWORK = "press `2` to build a network in the graph, or enter `:apply RECIPE`"
+_SEARCHED_PER_SECOND = 500
+"""A search beyond the listed rows is repeated so rarely that it reads no more rows."""
 
 
 def with_task_names(full_board: Board, names: Mapping[Address, str]) -> Board:
@@ -58,6 +63,8 @@ class ListView(View):
     """A live list of the objects of one kind."""
 
     kind: ClassVar[str] = ""
+    nouns: ClassVar[str] = ""
+    """The plural for its rows, if that is not its name."""
     scopes = frozenset({"list", "object", "pick"})
     keeps_data = True
     empty_text: ClassVar[str] = ""
@@ -75,6 +82,11 @@ class ListView(View):
         self.grid.empty_reason = self.empty_reason
         self._layout_problem = ""
         """The problem of its settings in `views.toml`; empty if there is none."""
+        self._is_long = False
+        """Whether there are more objects than it lists."""
+        self._searched_for: tuple[str, bool] | None = None
+        """The `_wanted_rows` of the reader; None if it does not use `row_search`."""
+        self._usual_period = self.period
 
     def make_grid(self) -> Grid:
         """Create the widget that shows the rows."""
@@ -100,7 +112,7 @@ class ListView(View):
     def reader(self) -> Read:
         """Read the table of the kind."""
         kind = self.kind
-        selection = self.selection()
+        selection = replace(self.selection(), matching=self.row_search())
         selectors = self.selectors()
 
         def read(control: Control) -> Board:
@@ -108,6 +120,47 @@ class ListView(View):
             return board(page(control, kind, replace(selection, calls=calls)))
 
         return read
+
+    def _wanted_rows(self) -> tuple[str, bool]:
+        """Return the filter and `faults`, if the rows that they select may not all be listed."""
+        return (self.grid.filter.text, self.grid.faults) if self._is_long else ("", False)
+
+    def row_search(self) -> RowFilter | None:
+        """Return the filter that a reader applies before it cuts a long listing."""
+        text, needs_fault = self._searched_for = self._wanted_rows()
+        if not (text or needs_fault):
+            return None
+
+        layouts = self.main_screen.cockpit.user_config.layouts
+
+        def matching(table: Table) -> list[int]:
+            listed = board(table)
+            with suppress(Misconfigured):
+                listed = select_columns(
+                    listed, layouts.check_layout(self.view_name, listed).columns
+                )
+            matches = self.parse_filter(text, listed).matches
+            return [
+                index
+                for index, row in enumerate(listed.rows)
+                if matches(row.text, row.document) and (not needs_fault or row.is_fault)
+            ]
+
+        return matching
+
+    def _update_search(self) -> None:
+        """Let the reader search for the rows that are wanted now, and slowly among many."""
+        if self._searched_for is None:
+            return
+
+        seconds = self.grid.board.searched / _SEARCHED_PER_SECOND
+        period = self._usual_period and max(self._usual_period, seconds)
+        has_other_period = period != self.period
+        self.period = period
+        if self._searched_for != self._wanted_rows():
+            self.read_again()
+        elif has_other_period:
+            self.read_later()
 
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the rows with the configured columns."""
@@ -117,6 +170,8 @@ class ListView(View):
             self.grid.filter = self.parse_filter(self.grid.filter.text, laid_out)
         self.grid.set_board(laid_out, stale=stale)
         self.staged_changed()
+        self._is_long |= any(cut.is_limit for cut in laid_out.cuts)
+        self._update_search()
 
     def _apply_layout(self, full_board: Board) -> Board:
         """Apply `views.toml` to a listing; if its settings are invalid, only report that."""
@@ -173,20 +228,32 @@ class ListView(View):
 
     def unlisted(self) -> str:
         """Return which objects may match beyond those that were read; empty if none."""
-        listed = self.grid.board
-        is_page = listed.total > len(listed.rows)
-        return f"{self.view_name} beyond the {len(listed.rows):,} that were read" if is_page else ""
+        part = self._part()
+        return f"{self.nouns or self.view_name} beyond {part}" if part else ""
+
+    def _part(self) -> str:
+        """Return which objects were read, such as `the newest 200`; empty if all."""
+        return next((cut.part for cut in self.grid.board.cuts if cut.part), "")
+
+    def _way_to_all(self) -> str:
+        """Return how to reach the objects that are not listed."""
+        if self._searched_for == ("", False):
+            return "`/` searches the others"
+        return f"`{self.listing_command()} -o json` lists all"
 
     def empty_reason(self) -> str:
         """Return why nothing is listed."""
         grid = self.grid
         keys = self.main_screen.cockpit.keymap
-        hidden = plural(len(grid.board.rows), self.main_screen.words.of(self.kind))
+        read = grid.board.searched or len(grid.board.rows)
+        hidden = plural(read, self.main_screen.words.of(self.kind))
         if grid.filter.note:
             return f"{grid.filter.note}; `Esc` clears the filter"
-        if grid.board.rows and grid.filter.text:
+        if self._part() and (grid.filter.text or grid.faults):
+            return f"none of {self._part()} matches; {self._way_to_all()}"
+        if read and grid.filter.text:
             return f"the filter hides {hidden}; `Esc` clears the filter"
-        if grid.board.rows:
+        if read:
             key = keys.key_label(self.main_screen.cockpit.registry["list.faults"])
             return f"no problems; `{key}` shows all ({hidden})"
         if any(self.selectors()):
@@ -200,12 +267,8 @@ class ListView(View):
     def heading(self) -> list[Span]:
         """Return the number of objects, the filter and other settings of the list."""
         grid = self.grid
-        total = len(grid.board.rows)
         shown = len(grid.rows)
-        words = self.main_screen.words
-        partial_count = f"{shown:,} of {total:,} {words.of(self.view_name)}"
-        count_text = plural(total, words.of(self.kind)) if total == shown else partial_count
-        spans = [Span(count_text, Tone.STRONG)]
+        spans = [Span(self.count_text(), Tone.STRONG)]
         if grid.filter.text:
             spans += [Span("  /"), Span(grid.filter.text, Tone.MATCH)]
         if grid.filter.note:
@@ -220,7 +283,27 @@ class ListView(View):
             spans += [Span("  "), Span(f" {count(len(grid.marks))} marked{note} ", Tone.CHIP)]
         if shown > grid.page:
             spans.append(Span(f"  {grid.at + 1}/{shown}", Tone.DIM))
-        return spans
+        if self._part():
+            spans.append(Span(f"  {self._way_to_all()}", Tone.DIM))
+        return spans + [Span(f"  {cut.note}", Tone.WARN) for cut in grid.board.cuts if not cut.part]
+
+    def count_text(self) -> str:
+        """Return how many objects are shown, and of which part of them."""
+        listed = self.grid.board
+        words = self.main_screen.words
+        nouns = words.of(self.nouns or self.view_name)
+        shown = len(self.grid.rows)
+        has_reached_limit = any(cut.is_limit for cut in listed.cuts)
+        read = len(listed.rows) if has_reached_limit else listed.searched or len(listed.rows)
+        if not (part := self._part()):
+            return (
+                plural(read, words.of(self.kind))
+                if read == shown
+                else f"{shown:,} of {read:,} {nouns}"
+            )
+
+        nouns = f"matching {nouns}" if has_reached_limit and listed.searched else nouns
+        return f"{part} {nouns}" if read == shown else f"{shown:,} of {part} {nouns}"
 
     def command(self) -> str:
         """Return the listing as a command."""
@@ -228,6 +311,10 @@ class ListView(View):
         scope = ["-n", selection.network] if selection.network else []
         words = (self.shell_command or f"ls {plural_of(self.kind)}").split()
         return line("flowctl", *words, *scope, *self.selectors().options())
+
+    def listing_command(self) -> str:
+        """Return the command that lists the objects once."""
+        return self.command()
 
     def memory(self) -> dict[str, Any]:
         """Keep cursor, order, filter and columns."""
@@ -260,6 +347,7 @@ class ListView(View):
         self.grid.filter = self.parse_filter(text, self.grid.board)
         if self.selectors() != before:
             self.read_again()
+        self._update_search()
         self.grid.apply_filter()
         self.main_screen.repaint_bars()
 
@@ -304,6 +392,7 @@ class ListView(View):
     def do_faults(self) -> None:
         """Toggle between all objects and those with problems."""
         self.grid.faults = not self.grid.faults
+        self._update_search()
         self.grid.apply_filter()
 
     def do_fault(self, step: int) -> None:
@@ -315,7 +404,8 @@ class ListView(View):
             if rows[index].is_fault:
                 self.grid.move(index - at)
                 return
-        self.main_screen.show_message("no problems found", Tone.GOOD)
+        among = f" among {self._part()}" if self._part() else ""
+        self.main_screen.show_message(f"no problems found{among}", Tone.GOOD)
 
     def do_mark(self) -> None:
         """Mark."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from msgspec.structs import replace
+
 from flowctl.model.calls.approvals import Verdict
 from flowctl.output.presenters import wording
 from flowctl.output.presenters.approvals import Inbox, read_inbox
@@ -88,7 +90,7 @@ class Approvals(ListView):
 
     def reader(self) -> Read:
         """Read the oldest calls."""
-        which = self.selection()
+        which = replace(self.selection(), matching=self.row_search())
 
         def read(control: Control) -> Inbox:
             inbox = read_inbox(control, which)

@@ -117,6 +117,8 @@ class Logs(SearchableView):
         self._lag = 0.0
         self._unread: tuple[str, ...] = ()
         """The agents whose logs are missing."""
+        self._is_cut = False
+        """Whether earlier lines were not read."""
         self._piece = None
         """The batch of lines that was added last."""
         self._fresh = 0
@@ -155,6 +157,8 @@ class Logs(SearchableView):
             self._meter = LineRateMeter()
             self.dropped = 0
             self._fresh = 0
+            self._is_cut = False
+        self._is_cut |= value.is_cut
         self._meter.add(value.at, value.came)
         self._lag = value.lag
         self._unread = value.unread
@@ -172,6 +176,8 @@ class Logs(SearchableView):
     def heading(self) -> list[Span]:
         """Show the source, rate, delay and dropped lines."""
         spans = [Span(self._whose(), Tone.STRONG), *self._pace()]
+        if self._lacks_earlier_lines:  # in the title, because the notes may be cut
+            spans.insert(1, Span(", only the newest lines (`flowctl logs` reads all)", Tone.WARN))
         line_filter = self.scroll.line_filter
         if self._unread:
             spans.append(Span(f"  without {first_of(self._unread)}", Tone.WARN))
@@ -186,6 +192,10 @@ class Logs(SearchableView):
             only = {Show.ALL: "", Show.ONLY: " only", Show.AROUND: " with context"}
             spans.append(Span(only[line_filter.show], Tone.WARN))
         return spans
+
+    @property
+    def _lacks_earlier_lines(self) -> bool:
+        return self._is_cut or self.scroll.book.has_dropped
 
     def headline(self) -> list[Span]:
         """Show the heading immediately."""
@@ -313,7 +323,8 @@ class Logs(SearchableView):
             self._start("all")
         elif not self.scroll.back_to(_STARTED):
             self.scroll.edge(-1)
-            self.main_screen.show_message("no earlier start: this is the beginning of the logs")
+            place = "the lines that were read" if self._lacks_earlier_lines else "the logs"
+            self.main_screen.show_message(f"no earlier start: this is the beginning of {place}")
 
     def do_run(self) -> None:
         """Open the run of the current match, or else let the user choose a line."""

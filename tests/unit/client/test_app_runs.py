@@ -162,7 +162,7 @@ def test_all_commands_show_a_map_with_an_omitted_item_as_done(flow: LocalFlow) -
     app.cancel_runs(B)
     month.result()
     assert [run.status for run in app.list_runs(B)] == ["done"]
-    assert [run.status for run in found_runs.find(flow._control, ("tenant=a",))] == ["done"]
+    assert [run.status for run in found_runs.find(flow._control, ("tenant=a",)).rows] == ["done"]
     assert app.list_runs(status="cancelled") == []
     assert month.run_summary().parts["tasks.bill"].failed == 0
     assert run_command(flow._control, ["wait", "run", month.id, "--exit-code"])[0] == 0

@@ -174,7 +174,7 @@ def test_a_run_whose_failures_were_caught_is_done(flow: LocalFlow) -> None:
     assert handle.run_result(rescued) == "KeyError"
     ended = state(flow, handle)
     assert (ended.status, ended.failed, ended.cancelled, ended.caught) == (RunStatus.DONE, 0, 0, 2)
-    [found] = found_runs.find(control, ("trip=7",))
+    [found] = found_runs.find(control, ("trip=7",)).rows
     assert found.status is RunStatus.DONE
     assert [row.failed for row in control.store.traffic.calls.run_totals([handle.id])] == [0]
     assert flow.failures() == []

@@ -49,7 +49,7 @@ def test_a_failed_step_is_one_failure(flow, shop):
     assert failed_sockets(flow) == ["tasks.price"]
     assert counts(flow, handle) == {(6, 1)}
     assert end_of(flow, handle).endswith("1 call failed")
-    (run,) = found_runs.find(control, ("order=7",))
+    (run,) = found_runs.find(control, ("order=7",)).rows
     assert [(place.status, place.socket) for place in run.places] == [
         (RunStatus.DEAD, "tasks.price")
     ]

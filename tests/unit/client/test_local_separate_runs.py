@@ -85,7 +85,7 @@ def flow() -> Iterator[LocalFlow]:
 
 
 def found(flow: LocalFlow, term: str) -> list[tuple[str, RunStatus]]:
-    return [(run.id, run.status) for run in found_runs.find(flow._control, (term,))]
+    return [(run.id, run.status) for run in found_runs.find(flow._control, (term,)).rows]
 
 
 def test_each_run_has_its_own_input_and_tags(flow: LocalFlow) -> None:
@@ -94,7 +94,7 @@ def test_each_run_has_its_own_input_and_tags(flow: LocalFlow) -> None:
     assert [handle.result() for handle in handles] == [1, 2]
     assert [handle.call.run_id for handle in handles] == sender.result()
     assert [call.outputs for call in sender.trace()] == [0]
-    (run,) = found_runs.find(flow._control, ("order=2",))
+    (run,) = found_runs.find(flow._control, ("order=2",)).rows
     assert [(tag.name, tag.value) for tag in run.tags] == [("order", "2"), ("tenant", "t2")]
     page = call_lines(queued.records(flow._control, handles[0].call))
     assert any(line.text.endswith(f"sent  by call {sender.id} of tasks.relay") for line in page)

@@ -47,7 +47,7 @@ def request(flow, socket, state, network="shop"):
 
 
 def places(flow):
-    (run,) = found_runs.find(flow._control, ("order=7",))
+    (run,) = found_runs.find(flow._control, ("order=7",)).rows
     return [(place.status, place.socket, place.detail) for place in run.places]
 
 

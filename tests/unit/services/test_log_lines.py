@@ -27,7 +27,7 @@ def write(control: Control, text: str, worker: str = "h1.shop.parse.worker.1") -
 
 
 def texts(control: Control, *names: str, grep: str = "", limit: int = 0) -> list[str]:
-    found = logs.read(control, logs.Filter(names=names, grep=grep), limit)
+    found = logs.read(control, logs.Filter(names=names, grep=grep), limit).rows
     return [line.text for line in found]
 
 
@@ -76,12 +76,12 @@ def test_socket_name_finds_its_output_immediately(control: Control) -> None:
 def test_time_range_contains_the_lines_printed_in_it(control: Control) -> None:
     at = [NOW + timedelta(seconds=second) for second in range(4)]
     write(control, "".join(output_line(f"at {n}", moment) for n, moment in enumerate(at)))
-    found = logs.read(control, logs.Filter(since=at[1], until=at[2]))
+    found = logs.read(control, logs.Filter(since=at[1], until=at[2])).rows
     assert [line.text for line in found] == ["at 1", "at 2"]
 
 
 def test_a_long_call_is_found_by_the_time_of_its_end(control: Control) -> None:
     times = {"received_at": NOW - timedelta(hours=3), "finished_at": NOW}
     control.store.traffic.recorder.commit([stores.finished_commit("c3", output="saved", **times)])
-    assert [line.text for line in logs.read(control, logs.Filter(since=NOW))] == ["saved"]
-    assert logs.read(control, logs.Filter(since=NOW + timedelta(milliseconds=1))) == []
+    assert [line.text for line in logs.read(control, logs.Filter(since=NOW)).rows] == ["saved"]
+    assert logs.read(control, logs.Filter(since=NOW + timedelta(milliseconds=1))).rows == []

@@ -117,7 +117,7 @@ def test_name_matches_its_own_lines_and_daemon_lines_about_it(tmp_path: Path) ->
     (workers / "h1.shop.big.worker.1.log").write_text(record(4, "serves as well"))
     with open_control(settings, name="test") as control:
         control.store.migrate()
-        lines = logs.read(control, logs.Filter(names=("g",)))
+        lines = logs.read(control, logs.Filter(names=("g",))).rows
     assert [line.text for line in lines] == ["worker of shop/g.deploy1 started", "serves"]
 
 

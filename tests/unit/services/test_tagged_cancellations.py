@@ -198,7 +198,7 @@ def test_a_run_with_a_queued_retry_has_not_ended(me: Control) -> None:
     (retry,) = retrying.retry(me, [fail(me, run, ids[0])], Payload(b"1"))
     progress = RunProgress(me, run)
     assert progress.check().sentence == "1 call not started"
-    (found,) = found_runs.find(me, ("order=11",))
+    (found,) = found_runs.find(me, ("order=11",)).rows
     assert [place.status for place in found.places] == [RunStatus.QUEUED]
     done = stores.finished_commit(retry.id, run_id=run, parent=run, replays=ids[0])
     me.store.traffic.recorder.commit([done])

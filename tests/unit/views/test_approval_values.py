@@ -73,12 +73,6 @@ def test_the_preview_is_whole_or_says_that_it_is_not() -> None:
     assert "you cannot decide: no right" in preview(11, "no right")[0]
 
 
-def test_a_full_page_names_the_next_one() -> None:
-    for page in (1, 2):
-        footer = approvals([], NOON, page=page, is_cut=True).footer
-        assert footer.endswith(f"; --page {page + 1} lists the next")
-
-
 def test_a_short_value_keeps_its_digits() -> None:
     assert value_text(Value(b'{"amount":19.90}')) == '{\n  "amount": 19.90\n}'
 

@@ -14,7 +14,7 @@ class ContextFilter(Generic[T]):
 
     def __init__(self, matches: Callable[[T], bool], lines: int) -> None:
         self._matches = matches
-        self._lines = lines
+        self.around = lines
         self._before: deque[T] = deque(maxlen=max(0, lines))
         self._after = 0
         """The number of lines still to show after the last match."""
@@ -28,12 +28,12 @@ class ContextFilter(Generic[T]):
         """
         for line in fresh:
             if self._matches(line):
-                if self._skipped and self._has_shown and self._lines:
+                if self._skipped and self._has_shown and self.around:
                     yield None
                 yield from self._before
                 yield line
                 self._before.clear()
-                self._after = self._lines
+                self._after = self.around
                 self._skipped = False
                 self._has_shown = True
             elif self._after:
@@ -41,5 +41,5 @@ class ContextFilter(Generic[T]):
                 yield line
             else:
                 # A full `_before` now drops a line, which makes a gap before the next match.
-                self._skipped |= len(self._before) == self._lines
+                self._skipped |= len(self._before) == self.around
                 self._before.append(line)

@@ -17,6 +17,7 @@ from msgspec import structs
 
 from flowctl.base.text.formatting import NOTHING, printable
 from flowctl.model.addresses import address_of, queue_prefix
+from flowctl.model.cuts import Cut
 from flowctl.output.render.basics.columns import (
     Pick,
     by_value,
@@ -70,8 +71,10 @@ class Board:
     columns: tuple[Column, ...] = ()
     rows: tuple[Row, ...] = ()
     footer: str = ""
+    cuts: tuple[Cut, ...] = ()
+    searched: int = 0
+    """Both as in `Table`."""
     total: int = 0
-    """The total number if the rows are one page of it."""
 
 
 def board(table: Table) -> Board:
@@ -93,7 +96,15 @@ def board(table: Table) -> Board:
         tones = tuple(tone_in(column_key, document) for column_key in keys)
         text = "\n".join(shown[index] for index in narrow)
         rows.append(Row(key, name, network, shown, tones, document, text))
-    return Board(table.kind, table.columns, tuple(rows), table.footer, table.total)
+    return Board(
+        table.kind,
+        table.columns,
+        tuple(rows),
+        table.footer,
+        table.cuts,
+        table.searched,
+        table.total,
+    )
 
 
 def in_order(table: Table, keys: Sequence[str]) -> Table:

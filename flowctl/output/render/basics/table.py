@@ -14,9 +14,11 @@ from typing import Any, TypeVar
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from flowctl.base.text.formatting import NOTHING, count, one_line, plain, plural
 from flowctl.model.calls.call_queries import MOST_COUNTED
+from flowctl.model.cuts import Bounded, Cut
 from flowctl.model.synonyms import OLDER, by_stored_name, with_current
 
 T = TypeVar("T")
@@ -57,6 +59,14 @@ class Table(Struct, frozen=True):
     footer: str = ""
     total: int = 0
     """The total number if the rows are one page of it."""
+    cuts: tuple[Cut, ...] = ()
+    """Why rows may be missing."""
+    searched: int = 0
+    """The number of rows that were read, if these are the matches of a search among them."""
+
+    def titled(self, title: str) -> str:
+        """Return its title in a sheet, with what is missing."""
+        return "; ".join([title, *(cut.note for cut in self.cuts)])
 
 
 class Sheet(Struct, frozen=True):
@@ -166,6 +176,32 @@ def tables(pages: Iterable[Sequence[T]], view: Callable[[Sequence[T]], Table]) -
         yield view([])
 
 
+def bounded_table(read: Bounded[T], view: Callable[[Sequence[T]], Table]) -> Table:
+    """Return the table of a bounded read, with its cuts."""
+    return replace(view(read.rows), cuts=read.cuts)
+
+
+def joined(pages: Iterable[Table]) -> Table:
+    """Return the pages of a listing as one table."""
+    first, *rest = pages
+    return replace(
+        first,
+        rows=(*first.rows, *(row for page in rest for row in page.rows)),
+        items=(*first.items, *(item for page in rest for item in page.items)),
+        names=(*first.names, *(name for page in rest for name in page.names)),
+    )
+
+
+def rows_at(table: Table, indexes: Sequence[int]) -> Table:
+    """Return a table with only these rows, in this order."""
+    return replace(
+        table,
+        rows=tuple(table.rows[index] for index in indexes),
+        items=tuple(table.items[index] for index in indexes),
+        names=tuple(table.names[index] for index in indexes),
+    )
+
+
 def values_table(kind: str, keys: str, rows: Iterable[Sequence[object]]) -> Table:
     """Return a table of plain values; the first value of each row is its name."""
     rows = list(rows)
@@ -215,11 +251,6 @@ def listing(table: Table) -> Document:
 def single(sheet: Sheet) -> Document:
     """Return the JSON document of one object."""
     return {"version": VERSION, "kind": sheet.kind, **sheet.document}
-
-
-def cut_footer(read: int, shown: int, option: str) -> str:
-    """Return the line below the newest rows of a listing; empty unless more were read."""
-    return f"only the newest {shown:,} are listed; {option} shows more" if read > shown else ""
 
 
 def page_footer(page: int, size_of_page: int, total: int) -> str:

@@ -64,17 +64,13 @@ def approvals(
     pending: Sequence[Approval],
     now: datetime,
     *,
-    page: int = 1,
-    is_cut: bool = False,
     refusals: Mapping[str, str] = {},
 ) -> Table:
     """Return the table of approvals; its documents have the whole values.
 
     `refusals` has the reasons why the user cannot decide, by network.
     """
-    shown = f"the oldest {len(pending):,}" if page == 1 else f"page {page}"
-    notes = [f"{shown}; --page {page + 1} lists the next"] if is_cut else []
-    notes += [f"you cannot decide in {network}: {why}" for network, why in refusals.items()]
+    notes = [f"you cannot decide in {network}: {why}" for network, why in refusals.items()]
     has_tags = any(approval.tags for approval in pending)
     fields = [
         structs.replace(field, wide=not has_tags) if field.key == "tags" else field

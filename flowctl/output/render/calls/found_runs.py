@@ -12,7 +12,8 @@ from datetime import datetime
 from flowctl.base.text.formatting import NOTHING, age, one_line, printable
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import FoundRun, RunLocation, tags_text
-from flowctl.output.render.basics.table import Field, Table, attributes, build
+from flowctl.model.cuts import Bounded, bounded
+from flowctl.output.render.basics.table import Field, Table, attributes, bounded_table, build
 
 _PLACES = 3
 
@@ -47,6 +48,12 @@ _FIELDS = (
 
 
 def found_runs(runs: Sequence[FoundRun], rows: int, now: datetime) -> Table:
-    """Return the table of the first `rows` runs; its footer reports that there are more."""
-    footer = f"the newest {rows:,}; more runs match" if len(runs) > rows else ""
-    return build("runs", _FIELDS, runs[:rows], now, name=lambda run: run.id, footer=footer)
+    """Return the table of the first `rows` runs."""
+    return found_table(bounded(lambda _count: runs, rows), now)
+
+
+def found_table(runs: Bounded[FoundRun], now: datetime) -> Table:
+    """Return the table of the runs that a search has found."""
+    return bounded_table(
+        runs, lambda rows: build("runs", _FIELDS, rows, now, name=lambda run: run.id)
+    )

@@ -135,6 +135,8 @@ class Book:
 
     def __init__(self, most: int = MOST) -> None:
         self.lines: list[LogLine] = []
+        self.has_dropped = False
+        """Whether older lines have given way to these."""
         self._most = most
 
     def add(self, fresh: Sequence[LogLine]) -> None:
@@ -145,6 +147,7 @@ class Book:
             self.lines.sort(key=lambda entries: entries.at)
         if len(self.lines) > self._most:
             del self.lines[: len(self.lines) - self._most]
+            self.has_dropped = True
 
     def rule(self, at: datetime) -> None:
         """Add a separator after the newest line."""
@@ -153,6 +156,7 @@ class Book:
     def clear(self) -> None:
         """Remove all lines."""
         self.lines = []
+        self.has_dropped = False
 
 
 def position_of(shown: Sequence[LogLine | None], entry: LogLine | None) -> int:

@@ -1,0 +1,61 @@
+"""What a bounded read has left out.
+
+Every read that may stop before the end of its source returns its rows with its `Cut`s. Each
+interface reports them in one place, and adds how its user gets the rest.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Generic, Literal, NamedTuple, TypeVar
+
+from flowctl.model.calls.call_queries import MOST_COUNTED
+
+T = TypeVar("T")
+
+End = Literal["newest", "oldest", "first"]
+"""The end of a source at which a read begins."""
+
+
+class Cut(NamedTuple):
+    """A reason why rows may be missing."""
+
+    note: str
+    """A sentence for the user."""
+    part: str = ""
+    """The rows that were read, such as `the newest 50 of 74`; empty if that is not the reason."""
+    is_limit: bool = False
+    """Whether a higher limit or the next page returns more."""
+
+    def sentence(self, how_to_raise: str) -> str:
+        """Return the note; for a limit, with the way in which this interface raises it."""
+        return f"{self.note}; {how_to_raise}" if self.is_limit else self.note
+
+
+class Bounded(NamedTuple, Generic[T]):
+    """The rows of a bounded read; without cuts they are complete."""
+
+    rows: list[T]
+    cuts: tuple[Cut, ...] = ()
+
+
+def at_limit(rows: int, end: End = "newest", total: int = 0) -> Cut:
+    """Return the cut after a number of rows; `total` is 0 if it is unknown.
+
+    >>> at_limit(200, "oldest", 230).note
+    'only the oldest 200 of 230 are listed'
+    """
+    part = f"the {end} {rows:,}"
+    if total > rows:
+        part += f" of more than {MOST_COUNTED:,}" if total == MOST_COUNTED + 1 else f" of {total:,}"
+    return Cut(f"only {part} are listed", part, is_limit=True)
+
+
+def bounded(read: Callable[[int], Sequence[T]], limit: int, end: End = "newest") -> Bounded[T]:
+    """Return up to `limit` rows; `read` is asked for one more, which shows whether that is all.
+
+    >>> bounded(lambda count: "abc"[:count], 2).cuts[0].part, bounded(lambda _: "abc", 3).cuts
+    ('the newest 2', ())
+    """
+    rows = read(limit + 1)
+    return Bounded(list(rows[:limit]), (at_limit(limit, end),) if len(rows) > limit else ())

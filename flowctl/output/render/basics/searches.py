@@ -1,0 +1,46 @@
+"""Filters a long listing before it is cut: reads its pages until enough rows match."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+
+from msgspec.structs import replace
+
+from flowctl.model.cuts import Cut, End, at_limit
+from flowctl.output.render.basics.table import Table, joined, rows_at
+
+MOST_SEARCHED = 5_000
+"""Rows after which a search reads no further page; each is rendered, to compare its cells."""
+
+RowFilter = Callable[[Table], Sequence[int]]
+"""Returns the indexes of the matching rows."""
+
+
+def search(
+    pages: Iterable[Table], matching: RowFilter, rows: int, end: End = "newest", skipped: int = 0
+) -> Table:
+    """Return up to `rows` matching rows after the first `skipped`; there is at least one page."""
+    matches: list[Table] = []
+    found = 0
+    searched = 0
+    cuts: tuple[Cut, ...] = ()
+    for page in pages:
+        if searched >= max(MOST_SEARCHED, skipped + rows + 1):
+            part = f"the {end} {searched:,}"
+            cuts = (Cut(f"only {part} were searched; -o json without a limit searches all", part),)
+            break
+
+        matches.append(rows_at(page, matching(page)))
+        found += len(matches[-1].rows)
+        searched += len(page.rows)
+        if found > skipped + rows:
+            cuts = (at_limit(rows, end)._replace(note=f"more than these {rows:,} match"),)
+            break
+
+    table = rows_at(joined(matches), range(skipped, min(found, skipped + rows)))
+    return replace(table, cuts=(*table.cuts, *cuts), searched=searched)
+
+
+def reverse(table: Table) -> Table:
+    """Return a table with its last row first."""
+    return rows_at(table, range(len(table.rows))[::-1])
