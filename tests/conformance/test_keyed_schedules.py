@@ -303,7 +303,7 @@ def test_undo_after_a_command_does_not_revert_the_change_before_it(control, verb
 def test_listings_have_pages_and_filters(control) -> None:
     for number in range(schedules.PAGE_SIZE + 1):
         save(control, f"t{number:03}")
-    assert "100 of 101 run-time" in kinds.page(control, "schedule").footer
+    assert "100 of 101 run-time" in kinds.page(control, "schedule").cuts[0].note
     assert kinds.page(control, "schedule", Selection(page=2)).names == ("tasks.report:t100",)
     tagged = Selection(calls=CallFilter(socket="report", tags=("t007",)))
     assert kinds.page(control, "schedule", tagged).names == ("tasks.report:t007",)

@@ -189,8 +189,8 @@ def _newest_failures(control: Control, choice: Choice, count: int) -> list[Call]
 
 def _show_with_tracebacks(session: Session, control: Control, table: Table) -> None:
     shaped = shape_table(table, session.flags)
-    failed = failed_calls.failures(control, Choice(names=shaped.names)) if shaped.names else []
-    for call, row in zip(failed, shaped.rows, strict=True):
+    for name, row in zip(shaped.names, shaped.rows, strict=True):
+        call = calls.find(control, name)
         emit_styled(grid(replace(shaped, rows=(row,)), session.flags))
         if call.failure and call.failure.traceback:
             emit(harmless(call.failure.traceback.rstrip("\n")) + "\n\n")
