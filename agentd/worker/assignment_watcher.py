@@ -80,11 +80,13 @@ class AssignmentWatcher:
         self._backups = BackupReporter(control, identity)
         self.has_leases: Callable[[], bool] = lambda: True
         """Returns whether the worker may have leases to renew."""
+
         self.agent = AgentSigns(
             control.clock, Path(identity.status).parent, is_notified=is_notified
         )
         self._wakeups = 0
         """Those of the agent that preceded the last read."""
+
         self._revision = -1
         self._assignment_read_at = 0.0
         self._leases_renewed_at = 0.0
@@ -92,6 +94,7 @@ class AssignmentWatcher:
         self._assignment: Assignment | None = None
         self._prepared: tuple[int, Assignment] | None = None
         """The assignment that `prepare` got, and the revision before it was read."""
+
         self._declared: list[QueueSpec] = []
         self.late_queues = LateQueues(control)
         self._is_declaring = False
@@ -123,6 +126,7 @@ class AssignmentWatcher:
             log.warning("no heartbeat of the agent for %.0f s", ORPHAN_AFTER)
             self._is_abandoned = True
             self._assign(None)
+
         try:
             self._prepare_once()
             self._renew_leases()
@@ -192,6 +196,7 @@ class AssignmentWatcher:
         is_quiet = revision == self._revision and now - self._assignment_read_at < _REREAD_INTERVAL
         if is_quiet and wakeups == self._wakeups and not self._backups.is_pending:
             return
+
         prepared = self._prepared
         self._prepared = None
         is_current = prepared is not None and prepared[0] == revision and not wakeups
@@ -202,15 +207,18 @@ class AssignmentWatcher:
         self._is_declaring = assignment is not None and not self._provide_queues(assignment)
         if self._is_declaring:
             now += DECLARE_AFTER - _REREAD_INTERVAL  # so the next read is in `DECLARE_AFTER`
+
         if assignment != self._assignment or self._revision < 0:
             self.agent.stay_awake()
             self._assign(assignment)
+
         if assignment and (
             self._assignment is None
             or _plugs_and_pauses(assignment) != _plugs_and_pauses(self._assignment)
         ):
             reports = self._control.store.worker_reports
             reports.report_plugs(self._cancellations.confirmation, *_plugs_and_pauses(assignment))
+
         self._assignment = assignment
         self._revision = revision
         self._assignment_read_at = now

@@ -37,9 +37,11 @@ class CancellationWatch:
         self._control = control
         self._drop = drop
         self._lease = lease
+
         self._position = 0
         self._all_read_at = control.clock.monotonic() - random.uniform(0, RECALL_INTERVAL)
         """When all cancellations were read; random at first, so that workers read them apart."""
+
         self.confirmation = Confirmation(
             worker=identity.worker,
             pid=os.getpid(),

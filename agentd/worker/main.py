@@ -48,19 +48,23 @@ def run(begin: Begin) -> int:
         hide()
         keep_capabilities()
         settings = load()
+
         set_up(settings.log_level, "json")
         threading.excepthook = _end
         gc.set_threshold(_NEW_OBJECTS)
         # Orphaned processes of user code become our children, so that they can be found and killed.
         ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+
         with ExitStack() as stack:
             identity, control = begin(settings, stack)
             follow_file(settings.paths.logs)  # a forked worker has its log only now
             control = control or stack.enter_context(
                 open_control(settings, name=identity.worker, worker_of=identity.agent)
             )
+
             _wait_for_servers(control, identity)
             core = Worker(control, identity)
+
             for number in (signal.SIGTERM, signal.SIGINT):
                 signal.signal(number, lambda _number, _frame: core.shutdown.begin())
             signal.signal(CUT_SIGNAL, lambda _number, _frame: core.shutdown.cut_short())

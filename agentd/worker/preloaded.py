@@ -120,6 +120,7 @@ def _do_first_uses() -> None:
     """Import the modules, analyse the types and write the SQL that a worker's first call needs."""
     stop_deferring()
     settings = load()
+
     with open_control(settings) as control:
         for repository in (
             "accounts",
@@ -134,8 +135,10 @@ def _do_first_uses() -> None:
         control.store.traffic.preload()
         control.store.prepare_decoders()
         spare.warm_up(control)
+
     for thread in set(threading.enumerate()) - {threading.current_thread()}:
         thread.join()  # it watched the connection
+
     kind = "embedded" if settings.broker.startswith("embedded:") else "rabbit"
     for name in ("broker.connect", f"broker.{kind}.broker", "services.requested_queues"):
         import_module(f"flowctl.{name}")
@@ -144,6 +147,7 @@ def _do_first_uses() -> None:
     if not settings.state.startswith("sqlite:"):
         import_module("flowctl.state.backends.shared_postgres")
     import_module("encodings.idna")  # for the names of hosts
+
     for struct in (Identity, BeginRequest):
         decoding.json_decoder(struct)
 

@@ -62,10 +62,12 @@ class ValueTransfers:
         self._inbox = inbox
         self._folder = folder
         self._report = report
+
         self._fetch_threads = ThreadPoolExecutor(_THREADS)
         self._store_threads = ThreadPoolExecutor(_THREADS)
         self._background = ThreadPoolExecutor(1)
         self._stopping = threading.Event()
+
         self._fetches: dict[str, Future[None]] = {}
         """The values that are fetched, or being fetched."""
         self._fetch_stops: dict[str, threading.Event] = {}
@@ -75,10 +77,12 @@ class ValueTransfers:
         self._requested_calls: set[int] = set()
         self._field_read_stops: dict[int, threading.Event] = {}
         """Ends the attempts to read the fields of a call; by the identity of the call."""
+
         self._continuations: deque[tuple[Future[Any] | None, Callable[[], None] | None]] = deque()
         """What follows when a transfer, and all before it, are complete."""
         self._storing_yielded: set[tuple[int, str]] = set()
         """The values of streams that are being stored."""
+
         self._recently_used: set[str] = set()
         """The values of the calls that were released since the last renewal."""
         self._renewal: Future[None] | None = None
@@ -256,6 +260,7 @@ class ValueTransfers:
                 if full_size(call.input.body) > _KEPT:
                     large |= ids
                 waiting |= self._unfinished_fetches(ids)
+
         if waiting:  # else a store that is gone would occupy the threads forever
             for name in waiting.difference(*(used for _, used in self.users.values())):
                 self._fetch_stops.pop(name, threading.Event()).set()
@@ -281,13 +286,16 @@ class ValueTransfers:
         if now < self._renew_at or (self._renewal and not self._renewal.done()):
             return
         self._renew_at = now + RENEWAL / 2
+
         recent = self._recently_used
         self._recently_used = set()
         if unused := self._fetches.keys() - recent:
             self._delete_files(unused, ())
+
         recent.update(name for _, name in self._storing_yielded)
         recent.update(*(ids for _, ids in self.users.values()))
         recent.update(*(ids_in(call.input.body) for call in held if MARK in call.input.body))
+
         if recent:
             self._renewal = self._background.submit(self._control.store.values.mark_used, recent)
             if now >= self._clean_at:

@@ -280,11 +280,13 @@ class ActiveCall(Struct):
         if isinstance(fields, Failure):
             self.fetched = fields
             return
+
         is_message = self.input is self.message
         self.message = structs.replace(self.message, body=with_fields(self.message.body, fields))
         if is_message:
             self.input = self.message
             return
+
         bodies = [
             with_fields(part.body, fields) if part.content_type == JSON else part.body
             for part in self.input_parts()
@@ -376,13 +378,16 @@ def active_call_of(delivery: Delivery, route: CallRoute, received_at: datetime) 
     message = delivery.message
     if route.priority and not message.priority:
         message = structs.replace(message, priority=route.priority)
+
     call = ActiveCall([delivery.tag], message, route, received_at, input=message)
     call.redelivered = delivery.redelivered
     call.version = route.processor.network_version
     call.suspect = delivery.deliveries > SUSPECT_AFTER
+
     spec = route.socket.spec
     call.hides_input = spec.hide_input
     call.starts_once = spec.at_most_once
+
     if spec.stream and not message.canvas:  # a step has one result: the list of values
         call.stream = Stream()
     if message.content_type == ARGUMENTS:

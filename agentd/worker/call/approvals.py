@@ -62,9 +62,11 @@ def request_of(call: ActiveCall, held: HeldCall, deadline: datetime | None) -> A
     """Return what is stored and sent if the call has no decision yet; each has a new link."""
     route = call.route
     message = call.message
+
     address = route.socket.spec.link.rstrip("/")
     token = new_link_token(message.id)
     extra = {**message.extra, LINK_HEADER: link_digest(token) if address else ""}
+
     document = {
         "id": message.id,
         "value": _json_value(call.input),
@@ -72,6 +74,7 @@ def request_of(call: ActiveCall, held: HeldCall, deadline: datetime | None) -> A
         "expires_at": min(filter(None, (held.due_at, deadline)), default=None),
     }
     value = Value(msgspec.json.encode(document))
+
     # A call that is retried requests again, and each request needs a separate ID.
     number = int(call.received_at.timestamp() * 1e6)
     outgoing = tuple(
@@ -79,6 +82,7 @@ def request_of(call: ActiveCall, held: HeldCall, deadline: datetime | None) -> A
         for plug in route.outbound
         if plug.spec.kind is PlugKind.REQUEST
     )
+
     record = waiting_record(route, message, received_at=call.received_at)
     return ApprovalRequest(
         structs.replace(held, message=structs.replace(message, extra=extra)),
@@ -104,6 +108,7 @@ def outcome_of(call: ActiveCall, decision: Decision, now: datetime) -> CallEnd:
         waited = f" within {duration(seconds)}" if (seconds := _timeout(call)) else " in time"
         outcome.failure = Failure(type="timeout", message=f"nobody decided{waited}")
         return outcome
+
     outcome.printed = decision.sentence + "\n"
     details = {"by": decision.by, "comment": decision.comment}
     if decision.verdict is Verdict.REJECTED:

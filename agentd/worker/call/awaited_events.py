@@ -91,4 +91,5 @@ def outcome_of(
         outcome.failure = Failure(type=UNDELIVERED, message=message)
     else:
         outcome.printed = "no event arrived before the timeout\n"
+
     return outcome

@@ -115,16 +115,19 @@ def call_extras(
     head: dict[str, Any] = {}
     if spec.wait_all:
         head["args"] = True
+
     if named := {plug.spec.route for plug in outbound if plug.spec.route}:
         head["routes"] = sorted({*named, *spec.routes} - {UNMATCHED})
     if targets := _targets([plug for plug in outbound if plug.network == socket.network]):
         head["targets"] = targets
+
     if spec.routes:
         head["tests"] = spec.routes
     elif processor.type is ProcessorType.GATE:
         head["tests"] = {PASS: spec.task}
     elif processor.type is ProcessorType.DATA:
         head["task"] = emitter(socket)
+
     return head
 
 

@@ -80,18 +80,22 @@ def _finish(
         of_canvas := _start_or_fail(route, message, outcome, received_at)
     ):
         return of_canvas
+
     if not message.canvas:
         finished = routing.route_outcome(route, message, outcome, received_at, jitter)
         return _track_unrepeatable(route, finished, message)
+
     if route.processor.spec.type is ProcessorType.GATE and not (outcome.failure or outcome.routes):
         outcome = structs.replace(outcome, failure=NOT_PASSED)
     if outcome.scatter:
         outcome = structs.replace(outcome, result=_list(outcome.outputs or []))
+
     finished = routing.route_outcome(_alone(route), message, outcome, received_at, jitter)
     finished.reraises = outcome.reraises and outcome.failure is None
     if _is_rejected_step(finished.call, message):
         _record_as_failed(finished, outcome.finished_at)
     _warn_of_plugs(route, finished, outcome.finished_at)
+
     return _step(finished, message, outcome.input)
 
 
@@ -190,6 +194,7 @@ def _launch(
         hops=message.hops,
         **run_attributes(message),
     )
+
     call = routing.waiting_record(route, message, received_at=received_at)
     return Finished(
         call=structs.replace(call, started_at=outcome.started_at, version=outcome.version),

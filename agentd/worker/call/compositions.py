@@ -45,6 +45,7 @@ def launch_composition(
     sockets: dict[str, str] = {
         name: socket_of_step(name, route.network, route.queues, route.names) for name in names
     }
+
     limit = route.socket.spec.limit
     canvas = Canvas(
         id=message.id,
@@ -65,6 +66,7 @@ def launch_composition(
         values=composed.values,
         **run_attributes(message),
     )
+
     call = structs.replace(
         routing.waiting_record(route, message, received_at=received_at),
         started_at=outcome.started_at,
@@ -72,6 +74,7 @@ def launch_composition(
         output=outcome.printed,
         version=outcome.version,
     )
+
     finished = Finished(call=call, launch=Launch(canvas=canvas, input=NULL))
     if outcome.sends:
         routing.add_sends(finished, route, message, outcome)

@@ -63,6 +63,7 @@ def emission(
         data = msgspec.json.encode({"too_large": len(body)})
     elif (depth := decoding.depth(body, above=MAX_DEPTH)) > MAX_DEPTH:
         data = msgspec.json.encode({"too_deep": depth})
+
     head = msgspec.json.encode({"socket": place[1], "attempt": message.attempt})
     note = head[:-1] + b',"data":' + data + b"}"
     return Event(

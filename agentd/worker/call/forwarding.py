@@ -75,10 +75,12 @@ def calls_of_fork(
     socket_tickets = [tickets[id(slot)].carried.get(route.socket.id) for slot in slots]
     positions = [position_of(ticket) if ticket else () for ticket in socket_tickets]
     pairings = pair(list(zip(positions, slots, strict=True)), arrived.needs)
+
     absences = [slot for slot in slots if slot.message.content_type == ABSENT]
     has_failure = any(reason_of(slot.message) is Reason.FAILURE for slot in absences)
     if len(pairings) == 1 and pairings[0].runs and not has_failure:
         return None
+
     tickets = {key: whole.without(route.own_collectors) for key, whole in tickets.items()}
     sent: list[Outgoing] = []
     shares = zip(pairings, _shares(pairings, tickets), strict=True)
@@ -86,6 +88,7 @@ def calls_of_fork(
         inputs = _inputs(route, sender, pairing, number, share.scatters)
         sent += share.pass_on(sender, inputs, str(number))
         sent += share.return_surplus(sender, str(number))
+
     for slot in absences:
         sent += tickets[id(slot)].pass_on(sender, (), slot.message.id, reason_of(slot.message))
     return sent

@@ -97,6 +97,7 @@ def arrival(call: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
             "it is one value of a list, and no plug gathers that list into "
             f"{call.route.socket.name}"
         )
+
     if awaited := _own_ticket(call, arguments):
         collector, tickets = awaited
         return _collected_arrival(call, collector, tickets, arguments)
@@ -105,6 +106,7 @@ def arrival(call: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
             f"the message does not descend from {gathers}, which this plug gathers"
             " (only values that it yields do)"
         )
+
     argument = _argument(call)
     message = call.message
     rule = call.route.socket.spec.join
@@ -112,8 +114,10 @@ def arrival(call: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
     if rule.field and not argument:
         argument = answered_argument(needed, call.route.plugged, call.route.linked)
     needed = needed or (argument,)
+
     together = tuple(message.together.split(",")) if message.together else ()
     _check_names(call, together or (argument,), arguments)
+
     is_whole = set(needed) <= set(together)
     key = message.run_id if rule.by_run or is_whole else ""
     field = ""
@@ -124,6 +128,7 @@ def arrival(call: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
         call.route.inbound or message.plug or call.route.waits
     ):
         _check_complete(needed, together or (argument,))
+
     is_latest = rule.mode is JoinMode.LATEST and not is_whole
     return Arrival(
         slot=_slot(call, key, argument),
@@ -163,9 +168,11 @@ def complete(call: ActiveCall, arrived: Arrival, slots: Sequence[Slot]) -> None:
         tickets = _of_last_value(call, tickets)
     call.gathers = tickets.entries()
     call.joined += tuple(_awaited_messages(call, slots))
+
     values = [slot for slot in slots if slot.message.content_type != ABSENT]
     if arrived.mode != "latest":  # its values are used again, long after their own calls
         _expire_with_first(call, [slot.message for slot in values])
+
     if arrived.is_fork:
         call.forwarded = calls_of_fork(route, call.message, arrived, slots)
         order = {name: place for place, name in enumerate(arrived.needs)}
@@ -174,6 +181,7 @@ def complete(call: ActiveCall, arrived: Arrival, slots: Sequence[Slot]) -> None:
         call.forwarded = incomplete_gather(route, call.message, tickets)
     elif _gathers(call) and arrived.needs:
         call.forwarded = gathered_argument(route, call.message, tickets, values)
+
     if call.forwarded is None:
         _set_input(call, values)
 
@@ -258,17 +266,21 @@ def _collected_arrival(
     needed = route.waits or needs(arguments)
     if argument:
         _check_names(item, [argument], arguments)
+
     if collector.generator and (not argument or needed == (argument,) == tuple(route.plugged)):
         needed = ()
     elif collector.generator:
         needed = needed or (argument,)
+
     ticket = tickets.carried[collector.name]
     if ticket not in message.gathers:
         message = structs.replace(message, gathers=tickets.entries())
     slot = structs.replace(_slot(item, "", argument), message=message)
+
     call = waiting_record(route, message, received_at=item.received_at)
     if collector.has_timeout and message.content_type == ABSENT:
         call = structs.replace(call, status=CallStatus.JOINED)
+
     return structs.replace(
         collected(collector, ticket, slot, call), needs=needed, socket_id=route.socket.id
     )

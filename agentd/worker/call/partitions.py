@@ -28,6 +28,7 @@ def held_call_of(call: ActiveCall, arguments: Sequence[Argument]) -> HeldCall:
     if call.redelivered and route.processor.spec.track is not Track.ALL:
         # It may have run without a record, so its outputs must be sent as repeats.
         message = structs.replace(message, again=True)
+
     given = call.whole_input()
     fields = {
         path: text_at(path, given, parameters=arguments) if path else ""
@@ -35,6 +36,7 @@ def held_call_of(call: ActiveCall, arguments: Sequence[Argument]) -> HeldCall:
     }
     limited = fields[spec.limit.by] if spec.limit else ""
     fair = fields[spec.fair.by] if spec.fair else limited
+
     reason = HoldReason.FAIR
     partition = fair
     due_at = None
@@ -46,6 +48,7 @@ def held_call_of(call: ActiveCall, arguments: Sequence[Argument]) -> HeldCall:
         reason = HoldReason.LIMIT
         partition = limited
         due_at = message.expires
+
     return HeldCall(
         message=message,
         socket=route.socket.queue,

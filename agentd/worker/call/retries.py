@@ -62,16 +62,20 @@ def next_attempt(
     """Return the seconds until the next attempt, or None where there is none."""
     if failure.type == "interrupted":  # by a forced stop, which is no fault of the call
         return 0.0
+
     attempt = max(1, message.attempt - message.polls)
     if failure.type in _CRASHES and attempt < CRASH_ATTEMPTS:
         return 0.0
+
     is_requested = _RETRY in classes
     most = rule.max or (attempts.DEFAULT_RETRIES if is_requested else 0)
     is_last = attempt > most and not is_poll(message, classes, retry_after)
     if is_last or is_excluded(rule, failure.type, classes):
         return None
+
     if is_requested and retry_after:
         return min(retry_after, LONGEST_DELAY)
+
     delay = Backoff(rule.backoff, rule.cap).delay(attempt)
     jittered = min(rule.cap, delay + min(_JITTER * delay, _MAX_JITTER) * jitter)
     return max(jittered, min(retry_after, _LONGEST_WAIT))

@@ -242,6 +242,7 @@ def route_outcome(
         outcome.failure = Failure(type="send", message=error.message)
     else:
         return finished
+
     outcome.retry = None
     outcome.is_requeued = False
     finished = _route(route, message, outcome, received_at, jitter)
@@ -278,12 +279,14 @@ def _route(
         return _route_cancellation(route, message, outcome, received_at)
     if outcome.failure.type == "rejected" and route.processor.spec.type is ProcessorType.APPROVAL:
         return _route_rejection(route, message, outcome, received_at)
+
     rule = route.of_version(outcome.version).retry_rule(outcome.classes)
     delay = next_attempt(
         rule, message, outcome.failure, outcome.classes, jitter, outcome.retry_after
     )
     if delay is None or outcome.is_final or outcome.failure.type == DIVERGED:
         return _route_failure(route, message, outcome, received_at)
+
     if outcome.failure.type == "interrupted":  # no fault of the call, so it uses no retry
         message = structs.replace(message, polls=message.polls + 1)
     has_polled = is_poll(message, outcome.classes, outcome.retry_after)
@@ -387,20 +390,24 @@ def _outputs(route: CallRoute, message: Message, outcome: CallEnd) -> list[Outgo
     outputs = outcome.outputs
     if outputs is None:
         outputs = [CallOutput(outcome.result.body, outcome.result.content_type)]
+
     plugs = _plugs_for(route, outcome)
     if not route.collectors.by_name:
         scatters = message.gathers if outcome.gathers is None else outcome.gathers
         by_output = _messages_by_output(route, message, plugs, outputs, outcome, scatters)
         return [sent for messages in by_output for sent in messages]
+
     tickets = route.tickets(message, outcome.gathers)
     by_output = _messages_by_output(route, message, plugs, outputs, outcome, tickets.scatters)
     if not outcome.scatter:
         return send_once(tickets, message, [sent for messages in by_output for sent in messages])
+
     chosen = [plug for plug in plugs if accepts(plug, CallOutput(b""), outcome.routes)]
     forking = forking_plugs(route.collectors, route.socket.id, chosen)
     is_directed = any(
         output.plug and accepts(plug, output, None) for plug in forking for output in outputs
     )
+
     scatter = Scatter(tickets, message, route.socket.id, chosen, is_directed=is_directed)
     scattered = [
         sent
@@ -443,11 +450,13 @@ def _messages_by_output(
         [n for n, output in enumerate(outputs) if accepts(plug, output, outcome.routes)]
         for plug in plugs
     ]
+
     # A gather that is added later would take one of several messages for the whole position.
     if scatters and sum(map(len, indexes_by_plug)) > 1:
         scatters = ()
     is_ungathered = outcome.scatter and not route.collectors.gathers_of(source.id)
     has_positions = is_ungathered and sum(map(bool, indexes_by_plug)) == 1
+
     for plug, accepted in zip(plugs, indexes_by_plug, strict=True):
         for index, number in enumerate(accepted):
             gathers = scatters
@@ -492,11 +501,13 @@ def _route_retry(
     )
     if route.inbound and next_message.expires:  # the `ttl` of its plug, which begins again
         next_message = msgspec.structs.replace(next_message, expires=None)
+
     queue = route.queue
     if outcome.retry:
         queue, next_message = next_input(
             next_message, outcome.retry, route.network, route.queues, route.names
         )
+
     note = f"attempt {message.attempt}: {_summary(outcome.failure)}; retry in {delay:.1f} s"
     return Finished(
         call=call,
@@ -539,15 +550,18 @@ def _route_failure(
     is_hidden = given.content_type == HIDDEN
     failure = _recorded_failure(route, message, outcome, given)
     tickets = _unfinished_tickets(route, message, outcome)
+
     plugs = [plug for plug in route.outbound if plug.spec.kind is PlugKind.ERROR]
     # Plugs of other networks report failures, but do not take the messages from the dead letters.
     is_unhandled = all(plug.network != route.network for plug in plugs)
     has_expired = failure.reason == EXPIRED.type  # as after a `ttl`
+
     report = with_whole_input(failure, given) if plugs else None
     # Without a record of its whole input, only its message can repeat the call.
     is_partial = outcome.input is None and is_partial_input(route, message)
     lacks_input = is_hidden or report is None or is_partial
     needs_dead_letter = (is_unhandled or has_expired or lacks_input) and not failure.is_expected
+
     # Such a call can be retried and fail again, and each report needs a separate ID.
     may_return = needs_dead_letter or tickets.carried or outcome.is_stream
     number = int(outcome.finished_at.timestamp() * 1e6) if may_return else 0
@@ -561,15 +575,18 @@ def _route_failure(
         )
         for plug in plugs
     ]
+
     call = _record(route, message, CallStatus.FAILED, received_at, outcome)
     after = after_failure(tickets, message, call, reports)
     call = msgspec.structs.replace(call, failure=failure, outputs=after.outputs)
     sent = after.outgoing
+
     if needs_dead_letter or after.is_awaited:
         letter = _with_joined_tickets(route, message, outcome.gathers)
         if not is_partial_input(route, message):
             letter = after.for_retry(letter)
         sent.append(_dead_letter(dead_queue(route.socket.queue), route.queue, letter, failure))
+
     event = call_event(call, "failed", _summary(failure), outcome.finished_at)
     return Finished(
         call=call,

@@ -94,13 +94,16 @@ def sent_calls(
     for index, send in enumerate(sends):
         if send.is_request:
             continue
+
         # Celery and Django choose among the present queues.
         moved = None if send.task_id else names.present.get(send.socket)
         socket = moved or target_of(send, network, queues, names)
         queue = queues[socket]
+
         call_id = _derived_id(send, index, parent_id, network, names)
         if send.task_id and (send.is_repeat or call_id == parent_id or call_id in calls):
             call_id = CallId(new_id())  # Celery runs a task as often as it is sent
+
         message = _message_of(send, call_id, parent, at)
         record = call_of(
             message,
@@ -111,10 +114,12 @@ def sent_calls(
             agent="",
             outputs=0,
         )
+
         outgoing = Outgoing(queue=queue, message=message, delay=send.delay)
         if send.restart_failed:
             outgoing = structs.replace(outgoing, restart_failed=True)
         calls.setdefault(call_id, (record, outgoing))
+
     return list(calls.values())
 
 
@@ -178,6 +183,7 @@ def target_of(send: Send, network: str, queues: Mapping[str, QueueName], names: 
     socket = receiver_of(send.socket, queues, names.shared) if send.task_id else send.socket
     if socket in queues:
         return socket
+
     if send.task_id:
         setting = "QUEUES" if send.is_of_django else "the worker's -Q or in task_queues"
         queue = processor_of(SocketName(send.socket))
@@ -185,6 +191,7 @@ def target_of(send: Send, network: str, queues: Mapping[str, QueueName], names: 
             f'cannot send to the queue "{queue}": it is not applied in network '
             f"{network}; name it in {setting}, apply the app again, and retry this call"
         )
+
     near = nearest(socket, list(queues))
     raise NoTarget(
         f'cannot send to "{socket}": {network} has no such task'

@@ -86,6 +86,7 @@ class Stream:
         """IDs of their large values that are not stored yet; these hold back all later values."""
         self.contents: dict[str, str] = {}
         """The checksums of those that are stored."""
+
         self.progress: Progress | None = None
         """None until it is read what earlier attempts have passed on."""
         self.sent = 0
@@ -93,12 +94,14 @@ class Stream:
         self.counted = 0
         self.added = 0
         """The number of values since the generator was started."""
+
         self.has_ended = False
         self.is_announced = False
         """Whether the committer knows that there are values."""
         self.announce: Callable[[], None] | None = None
         """Notifies the committer; without it, the values stay here and the executor never waits."""
         self.send_credit: Callable[[], None] = lambda: None
+
         self.waited = 0.0
         """Seconds for which its executor had no credit, except since `_waits_since`."""
         self.moved_at = 0.0

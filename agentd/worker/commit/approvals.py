@@ -48,13 +48,16 @@ def store_approvals(
     holds = [
         (call, held) for call, held in holds if call.message.attempt == latest[call.message.id]
     ]
+
     deadlines = traffic.deadlines.of_messages(call.message for call, _ in holds)
     arrived = traffic.approvals.arrive(
         [request_of(call, held, deadlines.get(call.message.id)) for call, held in holds]
     )
     _revoke_early_timeouts(control, holds, arrived.decided, started_at)
+
     shown = traffic.calls.inputs(list(arrived.decided)) if arrived.decided else {}
     partners = _results_of_matches(control, (found for found, *_ in arrived.decided.values()))
+
     decided = []
     for call, held in holds:
         if decision_record := arrived.decided.get(call.message.id):
@@ -64,16 +67,19 @@ def store_approvals(
             recorded = shown.get(call.message.id)
             if recorded and not _is_recorded_as(call.input, recorded):
                 call.input = recorded
+
             now = control.clock.now()
             if held.reason is HoldReason.APPROVAL:
                 outcome = outcome_of(call, decision, now)
             else:
                 partner = partners.get(decision.comment)
                 outcome = awaited_events.outcome_of(call, decision, partner, now)
+
             commit = commit_of(call, outcome)
             record = commit.finished.call
             commit.finished.call = structs.replace(record, outputs=record.outputs + requests)
             decided.append(commit)
+
     return Stored(arrived.held, decided)
 
 

@@ -56,24 +56,29 @@ def commit_of(call: ActiveCall, outcome: CallEnd) -> Commit:
     outcome.collected = call.collected
     # A call may also fail while its outcome is routed.
     outcome.input = given = call.shown_input()
+
     application = application_of_call(call)
     application.prepare_outcome(call, outcome)
     if outcome.failure:
         _decide_restart(call, outcome, outcome.failure)
+
     jitter = random.random()  # jitter, not a secret
     finished = finish_call(call.route, call.message, outcome, call.received_at, jitter)
     finished.is_reported = call.is_recorded
     finished.input_size = full_size(call.message.body)
     if finished.result is not None or finished.call.status is not CallStatus.FINISHED:
         finished.given = keep(given)
+
     outcome.emitted = outcome.emitted or call.emitted.give()
     finished.events = (*outcome.emitted, *finished.events)
     if call.dropped or finished.call.failure:
         _report_dropped(call, finished, outcome.finished_at)
+
     if outcome.entries or outcome.failure:
         application.complete(call, finished, outcome)
     if outcome.sends and (inputs := entries_of_sends(finished, outcome.sends)):
         finished.entries = [*finished.entries, *inputs]
+
     commit = _commit(call, finished)
     message = call.message  # a dead letter that is sent again has only its `reason`
     may_have_run = call.redelivered or message.again or message.reason or message.attempt > 1
@@ -142,9 +147,11 @@ def delay_commits(early: Iterable[tuple[ActiveCall, float]]) -> list[Commit]:
             agent="",
             outputs=0,
         )
+
         later = Outgoing(queue=route.queue, message=call.message, delay=seconds)
         is_tracked = route.processor.spec.track == "all"
         commits.append(Commit(call, Finished(call=record, outgoing=(later,), record=is_tracked)))
+
     return commits
 
 

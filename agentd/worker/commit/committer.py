@@ -350,13 +350,16 @@ class Committer:
     def _commit(self, commits: list[Commit], sent: list[Outgoing]) -> None:
         reach("worker.executed")
         sent = [*sent, *_outbox_entries(map(_call_of_commit, commits))]
+
         began = self._control.clock.monotonic()
         committed = self._retry(partial(self._record, commits, sent))
         if committed is None:
             return
         commit_times = began, self._control.clock.monotonic()
         reach("worker.committed")
+
         self._end_leases(commits)
+
         # Only a recorded call does not run again if its message is redelivered.
         recorded_here = []
         recorded_elsewhere = []
@@ -372,9 +375,11 @@ class Committer:
             if is_awaited := call.is_awaited:
                 outcomes += replies_of(call, finished, commit_times)
             are_awaited &= is_awaited and finished.record
+
         batches = self._batches_of(recorded_here, committed.next_steps, acks_later=are_awaited)
         self._reply([*outcomes, *committed.answers])
         self._outputs.publish(batches)
+
         if recorded_elsewhere:
             # Another worker recorded these first, or runs a later attempt: it sends the outputs.
             self._reply(replies_from_record(recorded_elsewhere))
@@ -397,6 +402,7 @@ class Committer:
             if not (finished.outgoing or steps or call.stream):
                 without_outputs.calls.append(call)
                 continue
+
             outgoing = self._without_timers(finished.outgoing)
             may_be_eager = (
                 len(recorded_here) == len(steps) == 1 and not outgoing and steps[0].message.canvas
@@ -404,6 +410,7 @@ class Committer:
             if not (may_be_eager and self._callbacks.run_step(call, steps[0])):
                 outgoing += self._without_timers(steps)
             batches.append(OutputBatch([call], outgoing, acks_later))
+
         return batches if without_outputs.calls else batches[1:]
 
     def _end_leases(self, commits: list[Commit]) -> None:
@@ -427,8 +434,10 @@ class Committer:
         except Unavailable:
             self._queue.add_sent(sent)
             raise
+
         reach("worker.streamed")
         self._reply(done.notices())
+
         batches = []
         for call, outgoing, credit in done.streams:
             batch = OutputBatch([], self._without_timers(outgoing), stream=call)
@@ -487,6 +496,7 @@ class Committer:
         joins = self._control.store.traffic.joins
         arrived = joins.arrive([arrival for _, arrival in arrivals])
         continuations = joins.continuations(new for _, new in arrivals if not arrived[new.call.id])
+
         stored = []
         ready = []
         for call, arrival in arrivals:
@@ -496,30 +506,36 @@ class Committer:
             else:
                 complete(call, arrival, slots)
                 ready.append(call)
+
         reach("worker.joined")
         if stored:
             self._held.end(stored)
             self._acknowledge([OutputBatch(stored, [])])
         if continuations:  # after the acknowledgement: they may have to wait for room in its queue
             self._outputs.publish([OutputBatch([], continuations)])
+
         self._run_unless_crash_loop([call for call in ready if not _needs_look_up(call)])
         self._look_up([call for call in ready if _needs_look_up(call)])
 
     def _hold(self, holds: list[tuple[ActiveCall, HeldCall]]) -> None:
         record_keyed_tags(self._control, (call for call, _ in holds))
         check_held_keys(self._control, (call for call, _ in holds))
+
         if limited := [hold for hold in holds if hold[1].reason not in UNTIL_DECIDED]:
             self._reply(replies_from_record(self._held.hold(limited)))
         full_queues = self._held.follow_intake()
+
         approvals = [hold for hold in holds if hold[1].reason in UNTIL_DECIDED]
         held, decided = (
             store_approvals(self._control, approvals, self._started_at) if approvals else ([], [])
         )
         reach("worker.held")
+
         ended = {id(commit.call) for commit in decided}
         calls = [call for call, _ in holds if id(call) not in ended]
         self._mark_sent(_outbox_entries(calls))
         self._duplicates.release(call.message.id for call in calls)
+
         requests = {
             request.held.message.id: self._without_timers(request.outgoing) for request in held
         }
@@ -528,6 +544,7 @@ class Committer:
             self._callbacks.post(partial(self._publish_each, calls, requests))
         else:
             self._publish_each(calls, requests)
+
         if decided:
             self.commit(decided)
 
@@ -552,16 +569,19 @@ class Committer:
         """Run calls, except those that crashed every worker."""
         if not calls:
             return
+
         runnable = []
         refused = []
         suspects = [call.message.id for call in calls if call.suspect]
         lost_starts = self._control.store.events.lost_starts(suspects) if suspects else Counter()
+
         for call in calls:
             call.lost_starts = lost_starts[call.message.id]
             if failure := crash_loop_failure(call):
                 refused.append((call, failure))
             else:
                 runnable.append(call)
+
         if refused:
             self.commit(unrun_commits((), refused, self._control.clock.now()))
         self._callbacks.run(runnable)
@@ -595,14 +615,17 @@ class Committer:
         calls = [call for batch in batches for call in batch.calls]
         sent = [message for batch in batches if not batch.is_leased for message in batch.outgoing]
         leased = list(filter(_is_leased, batches))
+
         if sent or leased:
             reach("worker.published")
         self._ack(calls, later=all(map(_acks_later, batches)))
         reach("worker.acked")
+
         if leased:
             self._queue.add(self._release_senders, leased)
         if sent:
             self._queue.add_sent(sent)
+
         for batch in batches:
             if batch.on_confirmed:
                 batch.on_confirmed()

@@ -86,9 +86,11 @@ class Duplicates:
     def _filter_unfinished(self, calls: Sequence[ActiveCall], verdict: Verdict) -> list[ActiveCall]:
         if not calls:
             return []
+
         records = self._control.store.traffic.recorder.known_calls(
             [call.message.id for call in calls]
         )
+
         left = []
         for call in calls:
             known = records.get(call.message.id)
@@ -96,11 +98,13 @@ class Duplicates:
                 _apply_record(call, known)
                 left.append(call)
                 continue
+
             verdict.ended.append(call)
             if call.redelivered:  # else there is another delivery, whose worker sends them
                 # Earlier releases left retries in the outbox; the scheduler makes them timers.
                 unsent = [sent.as_resent() for sent in known.outgoing if not sent.delay]
                 verdict.unsent[call.message.id] = unsent
+
         return left
 
     def lease(self, ids: Iterable[CallId]) -> set[CallId]:

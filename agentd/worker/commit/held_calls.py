@@ -160,19 +160,24 @@ class HeldCallFeed:
         now = self._control.clock.monotonic()
         if demand.assignment is not self._assignment and demand.assignment:
             self._assign(demand.assignment)
+
         self._intake.update(demand, now, is_storing=is_storing)
         self.due = min(self._intake.due, self._unread.count(now))
         if self.follow_intake():
             self.due = min(self.due, now + BUSY_POLL)
+
         if self._has_returns and (specs := self._known_sockets()):
             self._control.store.traffic.partitions.give_back(specs, self._lease, self._taken)
             self._has_returns = False
+
         # The running call of a paused socket needs its lease.
         if not (self._sockets or self._taken):
             return []
+
         if now - self._leases_checked_at >= CHECK_INTERVAL:
             self._check_leases(now)
         self.due = min(self.due, self._leases_checked_at + CHECK_INTERVAL)
+
         return self._take(demand, now) if demand.accepts and self._sockets else []
 
     def _known_sockets(self) -> dict[QueueName, SocketSpec | None]:
@@ -209,12 +214,15 @@ class HeldCallFeed:
         }
         if used and sockets != self._sockets:
             partitions.apply_changes(used)
+
         paused = {socket.queue for socket in assignment.sockets if socket.paused}
         self._former_sockets = (self._former_sockets | self._sockets.keys() | paused) - specs.keys()
+
         self._assignment = assignment
         self._sockets = sockets
         self._max_lengths = held_lengths(assignment)
         self._has_returns = self._lease_renewed_at > -inf  # under a new name, perhaps
+
         self.is_needed = bool(sockets)
         if sockets:
             sys.setswitchinterval(SWITCH_INTERVAL)
@@ -225,9 +233,11 @@ class HeldCallFeed:
         if now - self._lease_renewed_at >= LEASE / 4:
             traffic.owners.lease(self._worker, [self._lease], LEASE)
             self._lease_renewed_at = now
+
         paused = traffic.partitions.paused_partners(self._sockets)
         lapsed = traffic.partitions.lapsed_leases(sockets := [*self._sockets, *paused])
         self._lapsed = {key: self._lapsed.get(key, now) for key in lapsed.items()}
+
         # After an outage of the database, living workers get time to renew theirs.
         if over := [
             lease
@@ -235,6 +245,7 @@ class HeldCallFeed:
             if until is None or now - since >= LEASE / 3
         ]:
             traffic.partitions.recover(sockets, over)
+
         if not (paused and traffic.partitions.free_places_of(paused, self._sockets)):
             self._leases_checked_at = now
 
@@ -244,12 +255,14 @@ class HeldCallFeed:
         sockets = self._sockets
         rooms = self._rooms(demand)
         outlook = partitions.outlook(sockets)
+
         is_limited = any(spec.has_partitions for spec in sockets.values())
         has_peers = demand.assignment is not None and demand.assignment.workers > 1
         # The agent of an idle deployment takes messages out of their order.
         self.is_needed = bool(outlook.used) or (
             is_limited and (has_peers or not self._intake.is_open)
         )
+
         is_due = outlook.due_in is not None and outlook.due_in <= 0
         if not is_due and all(outlook.ready.isdisjoint(names) for names, _ in rooms):
             if rooms and (has_peers or any(map(_is_freed_elsewhere, sockets.values()))):
@@ -259,12 +272,14 @@ class HeldCallFeed:
             if not (is_limited or outlook.used):
                 self._sockets = {}
             return []
+
         self._has_returns = True  # if the answer is lost
         taken = partitions.take(sockets, self._lease, rooms, rank=self._unread.rank)
         is_held_back = self._unread.queues and not taken.calls
         self._has_returns = False
         self.due = now + (BUSY_POLL if is_held_back else SHORTEST_PAUSE)
         reach("worker.taken")
+
         # It still has those that it lost with its lease, and took again.
         if calls := [call for call in taken.calls if call.place.seq not in self._taken]:
             self._taken |= {call.place.seq: call.place for call in calls}
@@ -282,6 +297,7 @@ class HeldCallFeed:
                 lanes.setdefault(name if name in demand.max_taken_by_socket else "", []).append(
                     socket
                 )
+
         held: Counter[str] = Counter(place.socket for place in self._taken.values())
         rooms = [
             (
@@ -369,8 +385,10 @@ class _Intake:
             self.is_open = False
             self._since = now
             self._opens_at = inf
+
         if now < self.due:
             return
+
         if queues and demand.assignment:
             self._acquire(demand.assignment, now)
         elif is_storing:

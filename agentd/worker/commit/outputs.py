@@ -147,6 +147,7 @@ class Outputs:
         if not (outputs or self._open_streams):
             self._done(batches)
             return
+
         now = self._clock.monotonic()
         with self._lock:
             for batch in batches:
@@ -157,11 +158,13 @@ class Outputs:
                 elif self._open_streams:
                     self._follow_streams(batch)
             self._open.update(batches)
+
             late = self._late_queues()
             if self._lines or late:
                 self._wait([o for o in outputs if _part(o) in self._lines or o[1].queue in late])
                 outputs = [output for output in outputs if _part(output) not in self._lines]
                 self._report_waits()
+
         if outputs:
             future = self._broker.publish_soon([message for _, message in outputs])
             future.add_done_callback(partial(self._on_first_attempt, batches, outputs))
@@ -252,16 +255,19 @@ class Outputs:
         if error is None:
             self._confirm(batches + self._record_published(outputs))
             return
+
         result = _PublishResult(outputs, error)
         is_outage = bool(result.back) and not result.is_full
         if is_outage:
             self._on_error(str(error))
+
         with self._lock:
             self._has_error |= is_outage
             self._wait(result.back)
             for part in set(map(_part, result.back)) & self._lines.keys():
                 self._lines[part].is_full = result.is_full
             self._report_waits()
+
         self._confirm(batches + self._record_published(result.taken, result.lost))
 
     def _without_diverted(self, outputs: Iterable[Output]) -> list[Output]:
@@ -331,11 +337,13 @@ class Outputs:
         if backlog.missing == _ROUTED_BY:
             result.lost += backlog.waiting
             backlog.waiting.clear()
+
         backlog.sockets.subtract(batch.socket for batch, _ in (*result.taken, *result.lost))
         if backlog.has_new_cycle:  # only now, because no attempt is under way
             backlog.has_new_cycle = False
             backlog.waiting = deque(self._without_diverted(backlog.waiting))
             backlog.sockets = Counter(batch.socket for batch, _ in backlog.waiting)
+
         backlog.refusals = 0 if result.taken else backlog.refusals + 1
         if result.taken:
             backlog.moved_at = self._clock.now()
@@ -406,12 +414,15 @@ class _PublishResult:
         """To be retried; flagged as repeats if the broker did not answer."""
         self.lost: list[Output] = []
         """Larger than the broker allows; these stay in the outbox."""
+
         reasons = error.reasons if isinstance(error, PublishFailed) else {}
         self.is_missing = "unroutable" in reasons.values()
         self.is_full = bool(reasons) and not self.is_missing
+
         if error is not None and not reasons:
             self.back = [(batch, output.as_resent()) for batch, output in some]
             return
+
         for waiting in some:
             reason = reasons.get(waiting[1].message.id)
             kind = self.back if reason else self.taken

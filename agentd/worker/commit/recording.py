@@ -48,6 +48,7 @@ def _commit(control: Control, commits: list[Commit], sent: list[Outgoing]) -> Co
             finished = commits[0].finished
             log.error("call %s cannot be recorded: %s", finished.call.id, error)
             return recorder.commit([_unrecordable(finished, error)])
+
     total = Committed(set())
     for commit in commits:
         single = _commit(control, [commit], sent)

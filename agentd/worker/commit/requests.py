@@ -239,8 +239,10 @@ def _commit_sends(
     sent = sent_calls(parent, sends, network, assignment.queues, now, names=assignment.names)
     if not sent:
         return []
+
     for _, outgoing in sent:
         check_size(outgoing.message)
+
     records = tuple(record for record, _ in sent)
     sender = Finished(
         call=call.running_record(now) if call else records[0],
@@ -250,9 +252,11 @@ def _commit_sends(
         further_calls=further_calls(sends, sent, network),
         record=False,
     )
+
     record_tags(control, sent_tags(sender))
     if inputs := registry.entries_of_sends(sender, sends):
         control.store.traffic.entries.write(network, inputs)
+
     new = control.store.traffic.outbox.add_sent(sender)
     record_waiting_tags(control, new, assignment.tagging)
     return new

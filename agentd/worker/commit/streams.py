@@ -103,6 +103,7 @@ class _Taken(NamedTuple):
                 fresh.append(value.output)
             elif value.position >= self.stream.counted:
                 sent += len(self.plugs.messages([value.output], value.position))
+
         outgoing = self.plugs.messages(fresh, start)
         is_recorded = self.call.route.processor.spec.track == "all"
         checksum = progress.passed.checksum
@@ -125,28 +126,34 @@ def commit_values(
     """Commit what these calls have yielded so far; after an error, the values are still theirs."""
     streams = control.store.traffic.streams
     taken = list(_take(calls, assignment, control.clock.now()))
+
     new = [part.call for part in taken if part.stream.progress is None]
     passed = streams.passed([call.message.id for call in new]) if new else {}
     left = {call_id: earlier.count for call_id, earlier in passed.items()}
+
     # A worker that died may not have published them, and the scheduler leaves running calls alone.
     orphaned = [call.message.id for call in new if call.may_be_duplicate and left[call.message.id]]
     unsent = {call_id: streams.unsent([call_id]) for call_id in orphaned}
+
     steps = [
         part.step(part.stream.progress or Progress(passed[part.call.message.id])) for part in taken
     ]
     if steps or sent:
         batch = [step.yielded for step in steps if step.yielded.values]
         streams.commit(batch, sent, lambda: _begin(control, new, left))
+
     done = CommittedValues([])
     for (call, stream, values, plugs), step in zip(taken, steps, strict=True):
         call.is_recorded = True
         stream.advance(values, step.progress, step.sent)
+
         repeats = [message.as_resent() for message in unsent.get(call.message.id, ())]
         portions = sum(value.ends_portion for value in values)
         credit = None
         if portions or stream.has_diverged:
             queues = plugs.paced_queues() if step.yielded.values else ()
             credit = Credit(stream, portions, queues, call.route.socket.name)
+
         done.streams.append(StreamOutputs(call, [*repeats, *step.yielded.outgoing], credit))
     return done
 
@@ -224,13 +231,16 @@ def end_stream(control: Control, assignment: Assignment, commit: Commit) -> None
     stream = commit.call.stream
     if stream is None or stream.has_ended:
         return
+
     if stream.progress is None:
         passed = control.store.traffic.streams.passed([call.message.id])
         stream.progress = Progress(passed[call.message.id])
+
     total = stream.progress.passed.count
     is_short = commit.finished.call.status is CallStatus.FINISHED and stream.added < total
     if stream.has_diverged or is_short:
         _fail(commit, _divergence(total))
+
     finished = commit.finished
     finished.outgoing = tuple(at_stream_end(sent, total) for sent in finished.outgoing)
     if finished.call.status is CallStatus.FINISHED:
@@ -238,6 +248,7 @@ def end_stream(control: Control, assignment: Assignment, commit: Commit) -> None
         ends = StreamPlugs(assignment, call.route, call.message, call.gathers, now).end(total)
         finished.outgoing += tuple(ends)
         stream.sent += len(ends)  # a run is complete when each output has its call
+
     finished.is_reported = call.is_recorded
     stream.has_ended = True
     finished.call = structs.replace(finished.call, outputs=finished.call.outputs + stream.sent)
@@ -294,11 +305,13 @@ class QueueWatch:
                 held.append(self._added.get(timeout=_PAUSES.delay(looks + 1) if held else None))
             while not self._added.empty():
                 held.append(self._added.get())
+
             held = [credit for credit in held if not credit.stream.has_ended]
             long = self._long_queues({queue for credit in held for queue in credit.queues})
             for credit in held:
                 if long.isdisjoint(credit.queues):
                     self._grant(credit.stream, credit.portions)
+
             held = [credit for credit in held if not long.isdisjoint(credit.queues)]
             looks = looks + 1 if held else 0
             self._report_waits(long, held)

@@ -123,17 +123,21 @@ class WorkQueue:
             self._wait(until)
             if self._is_closed and not (self._jobs or self._outcomes or self._sent):
                 return None
+
             waiting = self._jobs
             self._jobs = {}
             jobs = [(h, waiting[h]) for h in self._handlers if h in waiting] if waiting else []
+
             most = MAX_HELD_BATCH if self._outcomes and self._outcomes[0].call.place else MAX_BATCH
             while most > 1 and _input_bytes(self._outcomes[:most]) > _MAX_INPUT_BYTES:
                 most //= 2
             outcomes = self._outcomes[:most]
             self._outcomes = self._outcomes[most:]
+
             now = self._now()
             if jobs and not outcomes and now < self._sent_due:  # a commit follows soon
                 return Round(jobs, outcomes, [])
+
             sent = self._sent
             self._sent = []
             self._sent_due = now + MARK_SENT_INTERVAL

@@ -211,6 +211,7 @@ class BatchManager(ExecutorManager):
             if not self._start(self._halves[0]):
                 return False
             self._halves.popleft()
+
         now = self._clock.monotonic()
         while due := [
             batch
@@ -219,16 +220,20 @@ class BatchManager(ExecutorManager):
         ]:
             if not self.has_room():
                 return False
+
             batch = min(due, key=lambda batch: (batch.calls[0].route.rank, batch.due))
             if expired := batch.withdraw_expired(self._clock.now()):
                 self._expired += expired
                 continue
+
             if not self._start(members := batch.take()):
                 batch.extend(members)
                 return False
+
             started_at = self._clock.now()
             for member in members:
                 member.start(now, started_at)
+
         return True
 
     def _start(self, members: list[ActiveCall]) -> bool:

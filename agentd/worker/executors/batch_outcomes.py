@@ -43,6 +43,7 @@ def divide(
             middle = (len(left) + 1) // 2
             return [], [half for half in (left[:middle], left[middle:]) if half]
         ends = [structs.replace(outcome, failure=outcome.failure or _UNREADABLE)]
+
     ended = []
     share = outcome.duration / len(ends)
     for member, end in zip(batch.members, ends, strict=True):

@@ -57,6 +57,7 @@ class Canary:
         canary_callbacks = dataclasses.replace(callbacks, ready=self._on_ready, broken=self._fail)
         self.executors = BatchManager(selector, self._make_executor, canary_callbacks, clock)
         self.line = CanaryLine(assignment.canary, self.executors)
+
         self.new_tasks = frozenset(new_tasks(assignment, assignment))
         """The functions that the stable side lacks."""
         self.is_loaded = False
@@ -64,6 +65,7 @@ class Canary:
         """Why it cannot run; this does not end."""
         self.interrupt_at = inf
         """After a withdrawal: when its running calls are interrupted."""
+
         self._identity = identity
         self._clock = clock
         self._is_built = False

@@ -61,6 +61,7 @@ class LoadedCode:
                 self._files[process.number] = self._files[process.forked_from]
         alive = {executor.process.number for executor in self._pool}
         self._files = {number: files for number, files in self._files.items() if number in alive}
+
         serving = sorted(
             executor.process.number
             for executor in self._pool.serving_executors()
@@ -68,8 +69,10 @@ class LoadedCode:
         )
         if not serving:
             return
+
         newest = self._files[serving[-1]]
         self._record(newest)
+
         outdated = [number for number in serving if self._files[number] != newest]
         if outdated:
             changed = first_of(newest.changed_paths(self._files[outdated[-1]]))
@@ -89,10 +92,12 @@ class LoadedCode:
     def _record(self, files: CodeFiles) -> None:
         if files == self._recorded:
             return
+
         if self._recorded is not None:
             log.info(
                 "executors load edited files: %s", first_of(files.changed_paths(self._recorded))
             )
+
         processor = self._processor
         loaded = LoadedRecord(
             processor=processor.name,
@@ -100,6 +105,7 @@ class LoadedCode:
             source=watched_files.source_of(processor.spec),
             code=files,
         )
+
         try:
             write_atomically(self._path, msgspec.json.encode(loaded), is_durable=False)
             self._recorded = files

@@ -51,6 +51,7 @@ class ConcurrentExecutor:
         self._callbacks = callbacks
         self._clock = clock
         self.capacity = capacity
+
         self._calls: dict[str, ActiveCall] = {}
         self.calls = self._calls.values()
         self._by_limit: defaultdict[float | None, OrderedDict[str, ActiveCall]]
@@ -58,6 +59,7 @@ class ConcurrentExecutor:
         """The calls that were not interrupted, oldest first, by the `timeout` of their socket."""
         self._overdue: dict[str, ActiveCall] = {}
         """Streams that have left this order, because the time that they wait does not count."""
+
         self._interruptions: dict[str, Interruption] = {}
         self._exclusive: set[str] = set()
         """The interrupted calls whose outcome waits for the end of their function."""
@@ -65,6 +67,7 @@ class ConcurrentExecutor:
         """No interruption has an earlier one."""
         self._kill_at = inf
         """Set while it is silent after an interruption: code in C keeps the interpreter."""
+
         self._behind: list[ActiveCall] = []
         """Other attempts of calls that run here: frames could not distinguish them."""
         self._has_stuck_calls = self._is_oversized = self._has_killed_programs = False
@@ -102,8 +105,10 @@ class ConcurrentExecutor:
         call_id = str(frame.head.get("id"))
         kind = frame.kind
         self._kill_at = inf
+
         call = self._calls.get(call_id)
         interruption = self._interruptions.get(call_id)
+
         if call is None:
             self._handle_other_frame(frame)
         elif interruption and kind is Kind.INTERRUPTED:
@@ -119,6 +124,7 @@ class ConcurrentExecutor:
         elif too_large := outcomes.too_many_outputs(call, self._clock):
             self._interrupt(call, lambda _call, _clock: too_large)
             self.flush()
+
         return None
 
     def withdraw_bystander(self, frame: Frame) -> ActiveCall | None:
@@ -190,8 +196,10 @@ class ConcurrentExecutor:
             while now >= _due(calls, limit):
                 call_id, call = calls.popitem(last=False)
                 self._overdue[call_id] = call
+
         for call in [call for call in self._overdue.values() if now >= call.time_out_at(limit)]:
             self._interrupt(call, partial(_timeout, call.time_limit(limit)), is_timeout=True)
+
         stuck = [
             name
             for name, interruption in self._interruptions.items()
@@ -200,12 +208,14 @@ class ConcurrentExecutor:
         if stuck:
             self._retire("an interrupted call did not end")
             self._has_stuck_calls = True
+
         if now >= self._kill_at:
             log.warning("killing executor %d: it does not answer", self.process.number)
             self._kill_at = inf
             self.process.kill()
         elif not all(self._interruptions[name].traceback for name in stuck):
             self._kill_at = min(self._kill_at, now + GRACE)
+
         self._end_stuck(stuck)
         self._deadline = min(
             (interruption.deadline for interruption in self._interruptions.values()), default=inf
@@ -236,11 +246,13 @@ class ConcurrentExecutor:
         self.abandon()
         if not self._calls:
             return
+
         is_oversized = self._is_oversized or memory.was_enforced(call)
         cause = memory.reason() if is_oversized else f"status {status}"
         log.warning(
             "executor %d ended with %s; calls: %d", self.process.number, cause, len(self.calls)
         )
+
         ended = []
         for failed in [call] if call else [held for held in self.calls if held.starts_once]:
             if is_oversized:
@@ -248,6 +260,7 @@ class ConcurrentExecutor:
             else:
                 outcome = outcomes.from_crash(failed, status, self._clock)
             ended.append(self._finish(failed, outcome))
+
         if is_oversized and self._calls:
             memory.repeated_calls = len(self.calls)
         if ended:

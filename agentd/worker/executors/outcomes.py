@@ -82,8 +82,10 @@ def from_done_frame(call: ActiveCall, frame: Frame, clock: Clock) -> CallEnd:
     result = Value(frame.body, str(head.get("content_type", JSON)))
     outcome = CallEnd(call.started_at or now, now, float(head["duration"]), result)
     outcome.outputs = call.outputs
+
     if call.transcript:
         outcome.printed = _flush_output(call, is_killed=False)
+
     if "content_type" in head:
         outcome.routes = head.get("routes")
         if "sends" in head or "entries" in head:
@@ -206,16 +208,19 @@ def _from_failure_frame(call: ActiveCall, head: dict[str, Any], clock: Clock) ->
         traceback=call.mask.hide(_clean(head.get("traceback"))),
         details=_details(call, head["details"]) if "details" in head else None,
     )
+
     if "details" in head and failure.type in RESERVED_TYPES:
         failure = msgspec.structs.replace(failure, is_raised=True)
     if head.get("is_expected"):
         failure = msgspec.structs.replace(failure, is_expected=True)
+
     outcome = _failure_outcome(call, failure, clock, duration=float(head.get("duration") or 0.0))
     outcome.classes = tuple(map(str, head.get("classes") or ()))
     outcome.retry_after = float(head.get("retry_after") or 0.0)
     outcome.is_final = bool(head.get("is_final"))
     outcome.is_requeued = bool(head.get("requeue"))
     _add_sends(outcome, head)
+
     if head.get("is_input") and outcome.failure is failure and _is_handler(call):
         outcome.failure = None
         outcome.reraises = True

@@ -52,6 +52,7 @@ class Pool:
         self._make = make
         self._numbers = count(1)
         self._executors: dict[int, Executor] = {}
+
         self.size = 0
         """The desired number of executors."""
         self.limit = 0
@@ -60,6 +61,7 @@ class Pool:
         self.suspects = Suspects()
         self.forks = ForkServers()
         self._memory_repeats: deque[tuple[float, int]] = deque()
+
         self.failures = 0
         """Number of consecutive failed starts."""
         self._not_before = 0.0
@@ -67,6 +69,7 @@ class Pool:
         """Ended executors that left processes, which may still use their GPUs."""
         self.is_waiting = False
         """Whether an executor cannot start because its GPUs are still in use."""
+
         self._is_stopped = False
         self._version = 0
         self._renewals = 0
@@ -164,19 +167,23 @@ class Pool:
             self._place_suspects(now)
         elif self._is_stopped:
             return
+
         desired = (0 if self._is_stopped else self.size) + len(self.suspects.groups)
         current = self._in_phase(Phase.STARTING, Phase.READY)
         surplus = max(0, len(current) - desired)
         for executor in sorted(current, key=lambda executor: len(executor.calls))[:surplus]:
             self.retire(executor)
+
         if now < self._not_before:
             return
+
         self._leaving = [process for process in self._leaving if not process.release_gpus()]
         # After a failure start one first: a broken import must not cause many failing starts.
         # The next call must not run beside one that still cleans up.
         missing = desired - len(current) - len(self._in_phase(Phase.INTERRUPTED))
         if self.limit or self.suspects.groups:
             missing = min(missing, self._most_alive - len(self._executors))
+
         count = min(missing, 1) if self.failures else missing
         self.is_waiting = not all(self._start(now) for _ in range(count))
 

@@ -89,18 +89,22 @@ class SerialExecutor:
             call.move(_QUEUED)
         else:
             call.start(now, self._clock.now())
+
         call.mask = mask_of(call, process.mask) if call.hides_input else process.mask
         call.version = process.version
         self.calls.append(call)
         self._unpermitted += 1
+
         is_special = call.parts or call.members or call.stream or message.due or message.traceparent
         if is_special or not process.reads_short_calls:
             process.send(Kind.CALL, call_head(call), call.input.body)
             return
+
         if call.route is not self._route or (call.input.content_type, call.named) != self._input:
             self._route = call.route
             self._input = (call.input.content_type, call.named)
             process.send(Kind.ROUTE, call_head(call))
+
         head = message.id, message.run_id, message.attempt, message.parent
         process.send(_SHORT_CALL, head, call.input.body)
 
@@ -117,6 +121,7 @@ class SerialExecutor:
         interruption = self.interruption
         if calls and not interruption and ("is_last" in frame.head or frame.head.get("exits")):
             self._retire(frame.head)
+
         if frame.kind is _DONE and calls and not interruption:
             return self._finish(outcomes.from_done_frame(calls[0], frame, self._clock))
         if frame.kind is Kind.OUTPUT and not (frame.head.get("id") and calls):

@@ -80,10 +80,12 @@ class Sides:
             is_promoted = with_code_of(spec, canary.line.side.processor.spec) == spec
             if side or not is_promoted or generation >= canary.line.side.processor.generation:
                 self._retire(interrupts=not is_promoted)
+
         if side is None or side.rollout != self.report[0]:
             self.report = "", ""
         if side is None or self.report[1]:
             return
+
         if self._canary is None:
             self._canary = Canary(
                 assignment, identity, self._selector, self._callbacks, self._clock

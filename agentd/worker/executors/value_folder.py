@@ -67,12 +67,14 @@ class ValueFolder:
         """
         if not call.route.socket.spec.schemas:
             return ()
+
         reader = ValueReader(lambda value_id: f"{self._shared}/{value_id}{FETCHED}")
         bodies = [part.body if part.content_type == JSON else b"" for part in call.input_parts()]
         references = (reference for body in bodies for reference in references_in(body))
         sizes = (reference["size"] for reference in references if reference["type"] not in FORMATS)
         if sum(sizes) > MAX_RESULT:
             raise TooLarge(f"a schema checks at most {MAX_RESULT >> 20} MiB of JSON")
+
         try:
             return [
                 json.dumps(reader.load_json(body)).encode() if MARK in body else body

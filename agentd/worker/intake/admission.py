@@ -269,19 +269,23 @@ def check_input(call: ActiveCall, admission: Admission) -> Decision | None:
     """Bind and validate the input once, and answer a call that needs no executor."""
     if call.state is not _WAITING:
         return None
+
     if call.input.content_type == BOUND:
         if not admission.executors.has_loaded():  # the parameters of the task are not known
             return Action.WAIT
         bind(call, admission.arguments(call))
+
     if SIGN in call.input.body and MARK in call.input.body:
         if call.needs_values:
             return Action.FETCH
         if isinstance(call.fetched, Failure):
             return admission.fail(call.fetched)
+
     if call.route.is_builtin and (
         outcome := admission.builtin.answer(call, admission.arguments(call))
     ):
         return outcome
+
     call.move(CallState.SUSPECT if call.suspect or call.starts_once else _READY)
     return None
 
@@ -402,6 +406,7 @@ class Admission:
     def __init__(self, executors: Executors, clock: Clock) -> None:
         self.executors = executors
         self.clock = clock
+
         self.waiting: deque[ActiveCall] = deque()
         """In the order in which they start."""
         self.batch_tasks: dict[str, str] = {}
@@ -410,21 +415,25 @@ class Admission:
         """The calls that wait for the rate of their socket, by its name."""
         self.reading = FieldLine(self.arguments)
         self._returned_line = ReturnedLine()
+
         self.paused: frozenset[str] = frozenset()
         """The names of the paused sockets."""
         self.missing_tasks: Collection[str] = ()
         """The functions that no executor has loaded; their queues are not consumed."""
         self._has_paths = False
         """Whether a socket or plug names a field of its values."""
+
         self.canary: CanaryLine | None = None
         self.assignment: Assignment | None = None
         self.has_partitions = False
         self.tasks: tuple[Task, ...] = ()
         self._tag_paths: dict[str, int] = {}
         """The `paths_checksum` of each socket that takes tags from inputs."""
+
         self.cancellations = Cancellations()
         self.backlogs = Backlogs()
         self.builtin = BuiltinProcessors(clock)
+
         self.rate = TokenBucket(None)
         self.socket_rates: dict[str, TokenBucket] = {}
         self.now = 0.0
@@ -439,6 +448,7 @@ class Admission:
         self.batch_tasks = {
             socket.name: socket.spec.task for socket in assignment.sockets if socket.spec.batch
         }
+
         self._tag_paths = {
             socket.name: paths_checksum(socket.spec.tags)
             for socket in assignment.sockets
@@ -447,6 +457,7 @@ class Admission:
         is_joined = any(socket.spec.join.field for socket in assignment.sockets)
         is_delayed = any(plug.spec.delay.until for plug in assignment.inbound)
         self._has_paths = self.has_partitions or bool(self._tag_paths) or is_joined or is_delayed
+
         before = (self.rate, self.socket_rates)
         workers = assignment.workers
         self.rate = _bucket(self.rate, assignment.processor.spec.rate, workers)
@@ -473,24 +484,29 @@ class Admission:
         """Add calls that are new or back from the database, and start all that can start."""
         self.now = now
         decisions = Decisions()
+
         if self._has_paths or self.reading.entries:
             calls = self._with_fields(calls, decisions)
         calls = self._returned_line.pass_on(calls)
         tags = self._unrecorded_tags(calls)
         self.cancellations.rules.match(calls, self.arguments)
+
         for call in calls:
             if call.state is not _RECEIVED:
                 self._resume(call, decisions)
                 continue
+
             for rule in ARRIVAL_RULES:
                 if (decision := rule(call, self)) is not None:
                     decisions.add(call, decision)
                     break
             else:
                 self._line_up(call)
+
         if self.rate_limited or self.backlogs.is_used or self.canary:
             self._sort_waiting(calls, decisions)
         self._start_waiting(self.waiting, self.executors, decisions)
+
         for call, rows in tags:
             decisions.add_tags(call, rows)
         return decisions
@@ -587,10 +603,12 @@ class Admission:
                     break
             else:
                 is_dequeued = take(call)
+
             if not is_dequeued:
                 if decision is not None:
                     self._include_next(waiting, decision, decisions)
                 return
+
             waiting.popleft()
             if self.socket_rates or rate.per_second:
                 self._apply_rates(call, decision)

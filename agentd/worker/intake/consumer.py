@@ -98,10 +98,12 @@ class Consumer:
         self.turns = TaskTurns()
         self.on_blocking: Callable[[Sequence[Tag]], None] = lambda _tags: None
         """See `Subscription.on_blocking`."""
+
         self._broker = broker
         self._name = name
         self._receive = receive
         self._on_state = on_state
+
         self._queues: dict[str, frozenset[QueueName]] = {CALLS: frozenset()}
         """By lane; a lane keeps its position, which is its number."""
         self._subscriptions: dict[int, Subscription] = {}
@@ -110,6 +112,7 @@ class Consumer:
         """By the number of the lane."""
         self._left_behind = Counter[str]()
         """By lane, the deliveries that do not count for its prefetch."""
+
         self._clock = clock
         self._lock = threading.Lock()
         self._delayed: list[Tag] = []
@@ -153,10 +156,12 @@ class Consumer:
                 on_state=None if number else self._on_state,
                 name=self._name,
             )
+
         subscription.mark_of = self.turns.mark_of
         subscription.on_blocking = partial(self._on_blocking_in, number)
         if parts:  # their first sender may still be creating them
             subscription.add(parts)
+
         # A new dict: other threads iterate over it.
         self._subscriptions = {**self._subscriptions, number: subscription}
         self._apply_windows()

@@ -60,6 +60,7 @@ class FieldLine:
         passed = Passed([], [], [])
         entries = self.entries
         self.entries = []
+
         for call in calls:
             if call.state not in _ARRIVING or call.place is not None:
                 passed.ready.append(call)
@@ -67,6 +68,7 @@ class FieldLine:
                 entries.append(self._entry(call))
                 if call.unread:
                     passed.reads.append(call)
+
         blocked = set()
         for entry in entries:
             call = entry.call
@@ -77,6 +79,7 @@ class FieldLine:
                 passed.early.append((call, max(left, _LEAST_DELAY)))
             else:
                 passed.ready.append(call)
+
         return passed
 
     def withdraw(self, sockets: Collection[str] | None = None) -> list[ActiveCall]:
@@ -106,10 +109,12 @@ class FieldLine:
         parameters = self._arguments(call) or (socket.task.arguments if socket.task else ())
         given = bound_input(call, parameters)
         is_new = call.state is CallState.RECEIVED
+
         fields = []
         if is_new:
             for path in spec.tags.values():
                 fields += unread(path, given, message.argument, parameters=parameters)
+
         if not (is_new and is_join(call, self._arguments)):
             for path in {rule.by for rule in (spec.limit, spec.fair, spec.debounce) if rule} - {""}:
                 fields += unread(path, given, parameters=parameters)
@@ -120,6 +125,7 @@ class FieldLine:
                 names |= {plug.spec.argument, plug.name}
             for name in names:
                 fields += unread(spec.join.field, message, name)
+
         return fields
 
 

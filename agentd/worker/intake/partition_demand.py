@@ -120,12 +120,14 @@ def taken_calls(
     calls = []
     unbound = []
     queues = triage.queues()
+
     for held in taken:
         queue = held.queue if held.queue in queues else held.place.socket  # its plug was removed
         queue = part if (part := priority_queue(queue, held.message.priority)) in queues else queue
         triaged = triage.sort(
             [local_delivery(Outgoing(queue=queue, message=held.message))], {}, now
         )
+
         for call in triaged.calls.values():
             call.tags = []
             call.place = held.place
@@ -135,4 +137,5 @@ def taken_calls(
             calls.append(call)
         if not triaged.calls:
             unbound.append(held.place)
+
     return calls, unbound

@@ -34,13 +34,16 @@ class ReturnedLine:
         """
         if not (self._in_lookup or any(map(_is_redelivered, calls))):
             return calls
+
         back = [call for call in calls if call.state is not CallState.RECEIVED]
         arrived = [call for call in calls if call.state is CallState.RECEIVED]
         self._forget_ended_lookups(back)
+
         blocked_sockets = {call.route.socket.name for call in self._in_lookup}
         candidates = self.entries + arrived
         self.entries = []
         ready = back
+
         for call in candidates:
             if call.route.socket.spec.has_partitions:  # the database keeps their order
                 ready.append(call)
@@ -52,6 +55,7 @@ class ReturnedLine:
                 self.entries.append(call)
             else:
                 ready.append(call)
+
         return ready
 
     def _forget_ended_lookups(self, back: Collection[ActiveCall]) -> None:

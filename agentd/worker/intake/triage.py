@@ -119,6 +119,7 @@ class Triage:
         """
         self.separate = _sockets_with_lanes(assignment)
         self._has_several_sockets = len(assignment.sockets) > 1
+
         sockets = {s.name: s for s in assignment.sockets if s.spec.has_partitions or not s.paused}
         routes: dict[QueueName, CallRoute] = {
             s.queue: self._route(assignment, s, s.queue, None) for s in sockets.values()
@@ -126,6 +127,7 @@ class Triage:
         for plug in assignment.inbound:
             if target := sockets.get(SocketName(plug.spec.target)):
                 routes[plug.queue] = self._route(assignment, target, plug.queue, plug)
+
         for queue, priorities in assignment.priorities.items():
             if queue not in routes:
                 continue
@@ -133,6 +135,7 @@ class Triage:
                 routes[priority_queue(queue, priority)] = replace(
                     routes[queue], rank=rank_of(priority)
                 )
+
         self.routes = routes
 
     def queues(self) -> set[QueueName]:
@@ -188,16 +191,19 @@ class Triage:
         triaged = TriagedBatch()
         placed = triaged.calls
         received_at = self._clock.now()
+
         for delivery in batch:
             route = self.routes.get(delivery.queue)
             if isinstance(delivery, Broken):
                 self._place_broken(delivery, route, triaged)
                 continue
+
             # Without accounts, every sender may call this socket anyway.
             if is_reply(delivery.message) and self._has_accounts():
                 log.warning("dropped a reply that was sent to queue %s", delivery.queue)
                 triaged.duplicates.append(delivery.tag)
                 continue
+
             key = key_of(delivery.message)
             if (held := flight.get(key) or placed.get(key)) is not None:
                 triaged.add_repeat(held, delivery)
@@ -210,6 +216,7 @@ class Triage:
                 call.delivered = delivered
                 # Listings keep their order; to read the clock takes longer.
                 received_at += _MICROSECOND
+
         return triaged
 
     def _gather_route(self, direct: CallRoute, value: Message) -> CallRoute:
