@@ -50,7 +50,7 @@ def await_job():
         mark("left")
 def count_entries():
     for _ in range(200): subprocess.run(["true"])
-    (module,) = (m for name, m in sys.modules.items() if name.endswith("runtime.running_call"))
+    (module,) = (m for name, m in sys.modules.items() if name.endswith(".running_call"))
     return len(module.own_call().programs)
 def second_job():
     mark("second")
@@ -60,7 +60,7 @@ def second_job():
 
 @pytest.fixture
 def stand(start: Start, tmp_path: Path) -> Stand:
-    stand = start(4, CODE, fork_executors=False, calls_per_executor=4, env={"MARKS": str(tmp_path)})
+    stand = start(1, CODE, fork_executors=False, calls_per_executor=4, env={"MARKS": str(tmp_path)})
     stand.turn_until(lambda: stand.crew.pool.is_idle)
     return stand
 
