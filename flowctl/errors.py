@@ -315,10 +315,12 @@ class PublishFailed(FlowError):
             "too large": "the limit is 16 MiB, unless the broker has a lower one; "
             "send a path or URL of the data instead",
         }
+
         super().__init__(
             f"{self._summary}; {first[0]}: {first[1]}",
             remedy=next((remedies[why] for why in reasons.values() if why in remedies), ""),
         )
+
         self.accepted = accepted
         self.reasons = reasons
         """Message id to reason: `full`, `unroutable`, `refused` or `too large`."""

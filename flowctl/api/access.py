@@ -124,6 +124,7 @@ async def body_of(request: Request, limits: Limits) -> bytes:
             raise SlowRequest(f"the body did not arrive within {limits.wait:g} s") from error
         except ClientDisconnect as error:
             raise SlowRequest("the connection was closed before the body arrived") from error
+
     if size > limits.body:
         raise TooLarge(
             f"the request is larger than {limits.body:,} bytes",

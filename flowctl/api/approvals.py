@@ -96,18 +96,21 @@ class ApprovalHandlers:
         """Show the page of a link, or decide by its form."""
         control = self._session.control
         token = request.path_params["token"]
+
         try:
             if request.method != "POST":
                 approval = await asyncio.to_thread(approvals.find_by_link, control, token)
                 return _page(
                     f"Approval: {approval.socket}", await asyncio.to_thread(self._form, approval)
                 )
+
             form = parse_qs((await body_of(request, _FORM_LIMITS)).decode(errors="replace"))
             choice, name, comment = (
                 form.get(key, [""])[0] for key in ("verdict", "name", "comment")
             )
             if choice not in _VERDICTS:
                 raise InvalidInput("choose Approve or Reject")
+
             verdict = _VERDICTS[choice]
             await asyncio.to_thread(
                 approvals.decide_by_link, control, token, verdict, name, comment
@@ -120,6 +123,7 @@ class ApprovalHandlers:
             return _page("Nothing was decided", f"<p>Go back: {escape(error.message)}.</p>", 400)
         except FlowError as error:
             return _page("Not available", "<p>Open the link again later.</p>", status_of(error))
+
         return _page(verdict.capitalize(), "<p>Your decision is recorded.</p>")
 
     def _form(self, approval: Approval) -> str:

@@ -121,8 +121,10 @@ class CallHandlers:
             payloads = calls.with_checked_references(
                 self._session.control.limit_to(token), payloads
             )
+
             if is_async:
                 return PendingCall(calls.send(self._session.control, socket, payloads, options))
+
             requester = self._session.requester
             if is_stream(socket) and _accepts_events(request):
                 start = start_of(request)
@@ -222,6 +224,7 @@ class CallHandlers:
             token = token_of(self._session, request)
             if token.role is Role.METRICS:  # refused here; a `caller` lacks READ too, but may go on
                 check(token, Right.READ, next(iter(token.networks), ""))
+
             control = self._session.control
             try:
                 call = calls.find(control, call_id)
@@ -233,6 +236,7 @@ class CallHandlers:
                     missing.refuse_unknown(control)
                     missing.outcome(control)  # only for its error: the token may not see the call
                 return answer
+
             _check_record(control, token, call)
             return RecordedCall(call.id).poll(control)
 
@@ -270,6 +274,7 @@ class CallHandlers:
     def _summary(self, token: Token, call_id: CallId) -> RunSummary:
         control = self._session.control
         limited = control.limit_to(token)
+
         try:
             call = calls.find(control, call_id)
         except NotFound:
@@ -277,9 +282,11 @@ class CallHandlers:
         else:
             _check_record(control, token, call)
             may_read = True
+
         if may_read:
             with suppress(NotFound):
                 return run_summaries.read(limited, call_id)
+
         summary = run_summaries.without_record(limited, call_id)
         if not summary.has_ended:
             self._missing(call_id).refuse_unknown(control)
@@ -337,12 +344,14 @@ class CallHandlers:
             token = token_of(self._session, request)
             query = request.query_params
             check(token, Right.SEND, next(iter(token.networks), ""))
+
             # To ignore a filter would cancel too much.
             if query.keys() - {"tag", "network", "only_tagged", "force"}:
                 raise InvalidInput(
                     "runs are cancelled only by `tag` and `network`",
                     remedy="remove the other parameters",
                 )
+
             control = scope_control(self._session.control, token, query.get("network", ""))
             return tagged_cancellations.cancel(
                 control.for_user("api"),
@@ -398,19 +407,23 @@ def _options(request: Request, token: Token) -> SendOptions:
     headers = request.headers
     given_key = headers.get(_KEY)
     key = f"{token.name} {given_key}" if given_key else ""
+
     restart_failed = headers.get("flowctl-restart-failed", "false")
     if restart_failed not in ("true", "false"):
         raise InvalidInput("invalid value of Flowctl-Restart-Failed", remedy="write true or false")
+
     options = SendOptions(
         key=key,
         traceparent=headers.get("traceparent", "")[:_TRACEPARENT],
         restart_failed=restart_failed == "true",
     )
+
     tags = request.query_params.getlist("tag")
     # A search cannot derive the call from the key without the name of the token.
     if given_key:
         tags.append(f"{_KEY}={canonical(given_key)}")
     options = options.with_tags(tags or None)
+
     return options.with_urgency(headers.get("flowctl-priority", ""), headers.get("flowctl-expires"))
 
 

@@ -26,6 +26,7 @@ def fixed_operations() -> dict[str, Schema]:
         "health", "Check the server, the database and the broker", {"200": _json("They answer")}
     )
     text: Schema = {"description": "Prometheus text format", "content": {"text/plain": {}}}
+
     return {
         "/health": {"get": without_token(health)},
         "/metrics": {"get": _read_operation("metrics", "Metrics of the cluster", {"200": text})},
@@ -67,6 +68,7 @@ def _of_runs() -> dict[str, Schema]:
         "202": _json("The same, but a worker did not confirm the cancellation"),
     }
     rows = _query("rows", _integer_up_to(1000), "Number of runs")
+
     return {
         "/v1/runs": {
             "get": _read_operation(
@@ -110,6 +112,7 @@ def _of_calls() -> dict[str, Schema]:
             "A worker did not confirm the cancellation and may still run the call"
         ),
     }
+
     return {
         "/v1/calls/{id}": {
             "parameters": [call],

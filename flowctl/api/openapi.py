@@ -61,9 +61,11 @@ def document(sockets: Iterable[Socket], server: str = "/") -> Schema:
     paths = fixed_operations()
     names = _operation_ids(sockets, paths)
     schemas = {"Problem": _PROBLEM_SCHEMA, "Accepted": _ACCEPTED_SCHEMA, "Listing": _LISTING_SCHEMA}
+
     for socket in sockets:
         path = f"/v1/networks/{socket.network}/sockets/{socket.name}"
         paths[path] = {"post": _call_of(socket, names[socket.id], schemas)}
+
     return {
         "openapi": "3.1.0",
         "info": {"title": "flowctl", "version": __version__},
@@ -254,6 +256,7 @@ def _named_input(socket: Socket, name: str, components: dict[str, Schema]) -> Sc
     assert socket.task is not None
     arguments = socket.task.arguments
     annotations = _task_schemas(socket.task)[0]
+
     annotations = {
         key: _as_components(schema, f"{name}.{key}", components)
         for key, schema in annotations.items()
@@ -262,6 +265,7 @@ def _named_input(socket: Socket, name: str, components: dict[str, Schema]) -> Sc
         key: _as_components(_parse_schema(text), f"{name}.{key}" if key else name, components)
         for key, text in socket.spec.schemas.items()
     }
+
     names = [argument.name for argument in arguments if not argument.kind.startswith("VAR_")]
     schema = {
         "type": "object",
@@ -383,6 +387,7 @@ def _as_components(schema: Schema, name: str, components: dict[str, Schema]) -> 
     """
     if '"$ref"' not in json.dumps(schema):
         return schema
+
     parts = {name: {key: value for key, value in schema.items() if key not in _DEFINITIONS}}
     component_names = {"#": name}
     for key in _DEFINITIONS:
@@ -392,6 +397,7 @@ def _as_components(schema: Schema, name: str, components: dict[str, Schema]) -> 
                 component
             )
             parts[component] = part
+
     components.update(
         (component, _relocate(part, component_names)) for component, part in parts.items()
     )

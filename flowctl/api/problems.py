@@ -80,12 +80,14 @@ def response_of(error: FlowError, pending_call: str = "") -> Response:
     more: Document = {"code": exit_codes.code_of(error)}
     status = status_of(error)
     headers = {}
+
     if isinstance(error, CallFailed | RejectedInput):
         more["kind"] = error.kind
     if isinstance(error, InvalidArguments):
         more["kind"] = "schema"
     if isinstance(error, RecipeError):
         more["problems"] = [str(recipe_problem) for recipe_problem in error.problems]
+
     if error.outcomes or pending_call:
         more["may_be_accepted"] = error.may_be_accepted or bool(pending_call)
     pending_call = pending_call or next(reversed(error.accepted + error.unconfirmed), "")
@@ -93,8 +95,10 @@ def response_of(error: FlowError, pending_call: str = "") -> Response:
         more["call"] = headers["Flowctl-Call"] = call_id
     if pending_call:
         more["result"] = headers["Location"] = result_address(pending_call)
+
     if status is HTTPStatus.SERVICE_UNAVAILABLE:
         headers["Retry-After"] = "1"
+
     return problem(status, error.message, remedy=error.remedy, headers=headers, **more)
 
 

@@ -85,8 +85,10 @@ def serve(settings: Settings, options: ServerOptions, on_ready: Callable[[str], 
     scheme = "https" if options.certificate else "http"
     name, port = listener.getsockname()[:2]
     address = f"{scheme}://{f'[{name}]' if ':' in name else name}:{port}"
+
     session = ClientSession(settings)
     session.open()
+
     with closing(listener), closing(session), _prepared_for_outages(session) as known:
         app, streams = application(session, options.limits, known)
         config = uvicorn.Config(
@@ -99,12 +101,14 @@ def serve(settings: Settings, options: ServerOptions, on_ready: Callable[[str], 
             ssl_keyfile=options.key or None,
             timeout_graceful_shutdown=_SHUTDOWN,
         )
+
         try:
             config.load()
         except (OSError, ValueError) as error:
             raise Misconfigured(
                 f"cannot use the certificate {options.certificate}: {error}"
             ) from error
+
         _Server(config, streams, lambda: on_ready(address)).run(sockets=[listener])
 
 

@@ -112,15 +112,18 @@ class Streams:
         checked_at = -inf
         ending = asyncio.ensure_future(self._is_ending.wait())
         page = None
+
         try:
             yield b": connected\n\n"
             while not ending.done():
                 page = page or asyncio.ensure_future(reader.next_page_async())
                 await asyncio.wait((ending, page), timeout=_SIGN, return_when="FIRST_COMPLETED")
                 has_news = page.done()  # before that, the socket of the call may be unknown
+
                 if now() - checked_at > _AUTHORIZED_FOR:
                     await asyncio.to_thread(authorize)
                     checked_at = now() if has_news else -inf
+
                 if not has_news:
                     yield b": no values\n\n"
                 elif values := page.result():
@@ -181,12 +184,14 @@ class Streams:
         clock = control.clock
         last_sent_at = clock.monotonic()
         self._open += 1
+
         try:
             yield b": connected\n\n"
             async for page in self._pages(request, control, after, event_filter):
                 for mark, document in page:
                     body = msgspec.json.encode(document)
                     yield b"id: %s\ndata: %s\n\n" % (str(mark).encode(), body)
+
                 if page:
                     last_sent_at = clock.monotonic()
                 elif clock.monotonic() - last_sent_at > _SIGN:

@@ -66,6 +66,7 @@ class WebhookHandler:
                 socket = await asyncio.to_thread(
                     self._known.webhook, self._session.control, address
                 )
+
             body = await body_of(request, self._limits)
             # A repeated ID with another body is for the log: answers reveal nothing.
             with sending(), within(_TIMEOUT), send_warnings.shown_by(_log.warning):
@@ -74,6 +75,7 @@ class WebhookHandler:
             # An unknown address gets the ordinary 404.
             if socket is None and isinstance(error, NotFound):
                 raise
+
             await self._report(socket, _reason(error))
             return _refusal(error)
 
@@ -144,6 +146,7 @@ def _refusal(error: FlowError) -> Response:
             headers=headers,
             may_be_accepted=error.may_be_accepted,
         )
+
     is_final = status not in (HTTPStatus.UNAUTHORIZED, HTTPStatus.REQUEST_TIMEOUT)
     headers = {"X-Slack-No-Retry": "1"} if is_final else {}
     return problem(status, error.message, remedy=error.remedy, headers=headers)

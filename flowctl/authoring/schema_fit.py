@@ -168,12 +168,14 @@ def _obstacle_in_member(schema: Schema, steps: Sequence[str]) -> str:
     if not steps:
         has_value = is_scalar and schema.types != {"null"}
         return "" if has_value else f"it leads to no text or number, but to {schema}"
+
     step, *rest = steps
     if step in schema.fields:
         return obstacle(schema.inner(schema.fields[step]), rest)
     if schema.fields and schema.keys.get("additionalProperties") is not True:
         near = nearest(step, list(schema.fields))
         return f'there is no field "{step}"' + (f' (did you mean "{near}"?)' if near else "")
+
     if schema.types == {"array"}:
         if not step.lstrip("-").isdigit():
             return f'a list has no field "{step}"'

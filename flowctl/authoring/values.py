@@ -211,14 +211,17 @@ def _processor_values(member: Member, members: list[Member]) -> Values:
     description = options.pop("description", "")
     is_canvas = options.get("type") in CANVASES
     is_network = "network" in options
+
     for key in options.keys() & {"steps", "final"}:
         options[key] = _step_value(f"{member.name}.{key}", options[key], members)
+
     declared_source = options.pop("source", None)
     # A canvas has no code, and its sockets are implicit; so are those of a network.
     sockets = dict(options.pop("sockets", {})) | {
         entry.name: {**({} if is_canvas else {"task": entry.task}), **entry.options}
         for entry in member.entries
     }
+
     source = {} if is_canvas or is_network else member.source(declared_source)
     return {
         **({"source": source} if source else {}),
@@ -275,6 +278,7 @@ def _socket_of_function(complaint: str, target: object, members: list[Member]) -
     """
     if isinstance(target, str):
         return target
+
     function = getattr(target, "__func__", target)
     sockets = [
         socket_name(member.name, entry.name)
@@ -284,6 +288,7 @@ def _socket_of_function(complaint: str, target: object, members: list[Member]) -
     ]
     if len(sockets) == 1:
         return sockets[0]
+
     matching_sockets = (
         f"{len(sockets)} sockets of the network" if sockets else "no socket of the network"
     )

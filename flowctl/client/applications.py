@@ -212,9 +212,11 @@ class ApplicationCluster(ABC, Generic[App]):
         # A network in a file of settings is meant for commands; the tasks of all networks read it.
         if not named and (os.environ.get("FLOWCTL_NETWORK") or parent not in networks):
             named = self.session.settings.network
+
         environment = self.session.settings.environment_name
         if (named := in_environment(named, environment)) in networks:
             return named
+
         networks = self._by_original(networks)
         if named or not networks:
             scope = f"environment {environment}" if environment else "this cluster"
@@ -222,6 +224,7 @@ class ApplicationCluster(ABC, Generic[App]):
             remedy = f"run `{self._apply_command()} MODULE`, or check `flowctl config view`"
             message = f"no {self.framework.title()} application is applied in {where}; {remedy}"
             raise NotFound("network", named, message=message, remedy=remedy)
+
         chosen = self._choose_by_task(networks, app_name, self._original(parent), task)
         return in_environment(chosen, environment)
 

@@ -126,6 +126,7 @@ def run_local(
     recipe, given = embedded_recipes.whole(
         recipe, given, lambda: open_control(load(), name="Flow.run_local")
     )
+
     with (
         private_instances.private_home() as settings,
         private_instances.private_control(settings, "Flow.run_local") as control,
@@ -137,6 +138,7 @@ def run_local(
             socket: [value_of(result, control) for result in stored]
             for socket, stored in results.results.items()
         }
+
     return LocalRun(
         results=values,
         calls=results.count.calls,

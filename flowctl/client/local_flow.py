@@ -190,22 +190,27 @@ class LocalFlow:
                     " the first `load`, send, `results` or `sent` loads an app",
                     remedy="begin the test with this `load`",
                 )
+
             locations = recipe if isinstance(recipe, list | tuple) else [recipe]
             with _unmocked(locations):
                 parsed = read_one(recipe, variables=variables, warns=False)
             expanded = embedded_recipes.with_networks(parsed, self._opening)
             parsed = embedded_recipes.self_contained(parsed, expanded, self._opening)
             parsed = imported_code.in_place(parsed)
+
             spec = replace(parsed.spec, processors=tuple(map(_for_test, parsed.spec.processors)))
             spec = replace(spec, plugs=()) if isolated else spec
             if isolated or schedules is not None:
                 spec = with_schedules(spec, () if schedules is None else schedules)
+
             if spec.name in self._networks:
                 raise InvalidInput(f"network {spec.name} is loaded already")
             if not self._networks:  # a test may have frozen the time since its fixtures began
                 self._clock.restart()
+
             run_recipe.apply(self._control, replace(parsed, spec=spec))
             self._queue.scheduler.declare_queues()
+
             self._networks[spec.name] = replace(expanded, plugs=()) if isolated else expanded
             self._unloaded[spec.name] = locations
             if isolated and schedules is None:

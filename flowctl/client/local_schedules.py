@@ -51,10 +51,12 @@ def _scheduled_sockets(spec: NetworkSpec, task: Task[..., Any] | str) -> list[st
         for socket in processor.sockets
     }
     scheduled = {name: _short_names(socket) for name, socket in sockets.items() if socket.schedule}
+
     text = _name_of(spec, task)
     network, full_name = split_name(task_lookup.in_recipes([spec], text))
     is_own = network in ("", spec.name)
     short_name = text.removeprefix(f"{spec.name}/")
+
     meant = [
         name
         for name, short_names in scheduled.items()
@@ -62,6 +64,7 @@ def _scheduled_sockets(spec: NetworkSpec, task: Task[..., Any] | str) -> list[st
     ]
     if meant:
         return meant
+
     choices = list(scheduled)
     remedy = f"choose among {first_of(choices, 10)}" if choices else f"{spec.name} has none"
     if is_own and full_name in sockets:

@@ -128,6 +128,7 @@ class ClientSession(ProcessBound):
         fresh_until = control.clock.monotonic() + FRESH
         cache_key = name, is_awaited, follows
         cached = self._cache.get(cache_key)
+
         # Read before the socket, so that a change in between is noticed the next time.
         revision = current_revision(control)
         # Workers report the function of a socket without a new revision.
@@ -138,6 +139,7 @@ class ClientSession(ProcessBound):
             socket = find(control, self.address(name))
             if is_awaited:
                 calls.refuse_unrecorded(control, socket)
+
         self._renew_last_known(socket.network, revision)
         self._cache[cache_key] = _CachedSocket(fresh_until, revision, socket)
         return socket

@@ -209,6 +209,7 @@ class Socket(PatternPart):
         record, payloads, options, timeout = self._prepare(given, is_awaited=True)
         if is_stream and not streams.is_stream(record):
             raise streams.no_stream(record)
+
         with within(timeout):
             if options.delay:
                 handle = self._send(record, payloads, options)
@@ -217,6 +218,7 @@ class Socket(PatternPart):
                 will_wait = may_block or requester.is_idle
                 pending = requester.send(record, payloads, options, will_wait=will_wait)
                 handle = Handle(self._session, pending, record)
+
         time_left = timeout and max(timeout - (clock.monotonic() - began), INSTANT)
         return _Sent(handle, timeout, time_left)
 

@@ -60,10 +60,12 @@ def _call_extension(function: Any, arguments: list[Any], logged: set[str]) -> by
             logged.add(type(error).__name__)
             _log.exception("an extension failed")
         return _fault_reply(f"raised {_error_text(error)}")
+
     if isinstance(result, float) and not isfinite(result):  # JSON would turn it into null
         return _fault_reply(f"returned {result}")
     if isinstance(result, str):  # the reason of a check may contain an undecodable file name
         result = result.encode(errors="replace").decode()
+
     try:
         return msgspec.json.encode(Reply(dict(result) if isinstance(result, Mapping) else result))
     except Exception:  # noqa: BLE001 - any object

@@ -82,8 +82,10 @@ class ExtensionProcess:
             and _is_usable(self._process.stdout, select.POLLIN, 0)
         ):
             raise self._fail(_describe_end(self.close()))
+
         if self._process is None and _now() >= self._due:
             self._start()
+
         if self._process is not None and not self._is_imported:
             reply = self._exchange(self._process, b"", _now() + wait)
             if reply is None and _now() >= self._due:
@@ -91,6 +93,7 @@ class ExtensionProcess:
             if reply and reply.fault:
                 raise self._fail(reply.fault)
             self._is_imported = reply is not None
+
         if self._cause and not self._is_imported:
             raise ExtensionFailed(self._cause)
         return self._is_imported
@@ -153,6 +156,7 @@ class ExtensionProcess:
         try:
             while content and _is_usable(process.stdin, select.POLLOUT, deadline):
                 content = content[os.write(_number(process.stdin), content[: select.PIPE_BUF]) :]
+
             while not self._received.endswith(b"\n"):
                 if not _is_usable(process.stdout, select.POLLIN, deadline):
                     return None
@@ -161,6 +165,7 @@ class ExtensionProcess:
                 self._received += chunk
                 if len(self._received) > _LARGEST_REPLY:
                     raise self._fail("returned more than 1 MiB")
+
             received = self._received
             self._received = b""
             return decoding.decode(received, Reply)

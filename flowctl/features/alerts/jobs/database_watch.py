@@ -107,6 +107,7 @@ class DatabaseWatch:
         self._name = name
         self._holder = holder
         self._file = control.settings.paths.data / f"alerts-{quote(name, safe='')}.json"
+
         memory = self._load()
         self._saved = msgspec.json.encode(memory)
         # At another address, the database may be that of another cluster.
@@ -114,6 +115,7 @@ class DatabaseWatch:
         self._known = memory.known if is_same else _Known(rules=_of_database(DEFAULTS))
         self._outages = list(memory.outages)
         self._sources = channel_sources.open_all(control, self._known.channels)
+
         self._error: str | None = None
         """Why the last attempt failed; empty if it succeeded, and None if that is unknown."""
         self._trying_since: float | None = None
@@ -144,14 +146,17 @@ class DatabaseWatch:
         if channels != self._known.channels or any(source.fault for source in self._sources):
             self._sources = channel_sources.open_all(self._control, channels)
         self._known = replace(self._known, channels=channels)
+
         if not self._sources:
             return Alerting()
+
         faults = [f"{source.place}: {source.fault}" for source in self._sources if source.fault]
         alerting = Alerting(
             channels=sum(source.gets_alerts and not source.fault for source in self._sources),
             faults=tuple(faults),
             is_beside_database=self._is_beside_database,
         )
+
         rules = self._known.rules
         with suppress(Misconfigured):  # rules of a later release; the leader reports them
             rules = _of_database(rules_of(store.alerts.rulebook()))
@@ -187,18 +192,22 @@ class DatabaseWatch:
         now = self._control.clock.now()
         known = self._known
         active = [outage for outage in self._outages if not outage.ended_at]
+
         seconds = self._seconds_down(moment)
         reading = seconds
         if seconds:
             # A restart counts from 0 again, which must not end an alert.
             earlier = [outage.alert.value for outage in active]
             reading = max([seconds - known.rank * scaled(TURN), 0.0, *earlier])
+
         raised = frozenset(outage.key for outage in active)
         verdict = judge(known.rules, {_SUBJECT: reading}, raised, self._pending, moment)
         self._pending = dict(verdict.since)
+
         for outage in active:
             if outage.key in verdict.cleared:
                 outage.ended_at = now
+
         rules = {rule.name: rule for rule in known.rules}
         for key, value in verdict.raised:
             began_at = now - timedelta(seconds=seconds or 0.0)

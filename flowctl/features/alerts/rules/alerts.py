@@ -47,6 +47,7 @@ def judge(
     cleared: list[Key] = []
     waiting: dict[Key, float] = {}
     watched: set[Key] = set()
+
     for rule, key, value in _watched_values(rules, readings):
         watched.add(key)
         turned = value is not None and (
@@ -54,6 +55,7 @@ def judge(
         )
         if value is None or not turned:
             continue
+
         begun = since.get(key, now)
         if now - begun < (rule.quiet if key in raised else rule.hold):
             waiting[key] = begun
@@ -61,6 +63,7 @@ def judge(
             cleared.append(key)
         else:
             newly_raised.append((key, value))
+
     deleted = sorted(raised - watched)
     return AlertChanges(raised=tuple(newly_raised), cleared=(*cleared, *deleted), since=waiting)
 

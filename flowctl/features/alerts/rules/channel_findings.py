@@ -21,18 +21,22 @@ def check_channels(
     stored = [channel for channel in stored if not is_watchdog(channel.address)]
     running = [scheduler for scheduler in schedulers if scheduler.is_running]
     reports = {scheduler.name: scheduler.alerting for scheduler in running if scheduler.alerting}
+
     problems = [
         (f"scheduler {name} cannot use the channel {fault}", _KEYS)
         for name, report in reports.items()
         for fault in report.faults
     ]
+
     without = [name for name, report in reports.items() if not (report.channels or report.faults)]
     is_in_settings = len(without) < len(reports)
     if not stored and without and is_in_settings:
         problems.append((f"only some schedulers have a channel, not {first_of(without)}", _SET))
+
     yield from (Finding(CHECK, Severity.NOTICE, text, remedy) for text, remedy in problems)
     if problems:
         return
+
     if stored:
         names = first_of([channel.name for channel in stored])
         yield Finding(CHECK, Severity.OK, f"channels: {names}")

@@ -43,18 +43,22 @@ class Reminders:
         present = []
         due = []
         times = {}
+
         for alert in active:
             key = alert.network, alert.name, alert.at
             failures = _failures(rules[alert.rule], alert, readings)
+
             times[key] = self._reminded_at.get(key, alert.at)
             pause = min(times[key] - alert.at, LONGEST_PAUSE)
             has_grown = failures > alert.value and now >= times[key] + pause
+
             if has_grown or self._is_next_day(alert, now):
                 times[key] = now
                 due.append(replace(alert, value=failures))
                 present.append(due[-1])
             else:  # a higher number is stored with its reminder, so that a new leader sends it
                 present.append(replace(alert, value=min(failures, alert.value)))
+
         self._reminded_at = times
         self._checked_at = now
         return present, due

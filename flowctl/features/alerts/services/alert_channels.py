@@ -105,16 +105,19 @@ class MailChannel(Channel):
         super().__init__(control, url)
         if url.scheme not in _MAIL_SCHEMES or not url.hostname or url.path.strip("/"):
             raise Misconfigured(f"expected {' or '.join(_MAIL_SCHEMES)}://HOST?to=ADDRESS")
+
         tls, port = _MAIL_SCHEMES[url.scheme]
         user = unquote(url.username or "")
         password = unquote(url.password or "")
         self._server = mail.MailServer(url.hostname, url.port or port, user, password, tls)
+
         given = _read_pairs(url.query, ("to", "from"))
         if "to" not in given:
             raise Misconfigured("missing recipient; add ?to=ADDRESS")
         sender = user if "@" in user else f"flowctl@{socket.gethostname()}"
         self._addresses = {"from": [sender], **given}
         mail.compose(self._addresses, "")  # invalid addresses are reported before the first alert
+
         self._deferred: dict[str, deque[mail.Mail]] = {}
         self._tried_at = -inf
 

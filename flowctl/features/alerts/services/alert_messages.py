@@ -100,13 +100,16 @@ def _fold(changes: Iterable[AlertChange]) -> Iterable[ReportedAlert]:
     """Return each alert once, as it is after its last change."""
     latest: dict[tuple[str, ...], ReportedAlert] = {}
     redactor = Redactor()
+
     for change in changes:
         alert = change.alert
         key = (alert.rule, alert.kind, alert.network, alert.object)
+
         # Further lines are tracebacks. Passwords are removed before the cut, which could hide what
         # marks them.
         longest = _LONGEST_SERVER_LINE if alert.kind in ("server", "database") else _LONGEST_LINE
         text = one_line(redactor.text(printable(one_line(alert.sentence, 5000))), longest)
+
         has_begun = not (change.has_ended or change.is_reminder)
         latest[key] = ReportedAlert(
             status="ended" if change.has_ended else "began",
@@ -120,6 +123,7 @@ def _fold(changes: Iterable[AlertChange]) -> Iterable[ReportedAlert]:
             ended_at=change.at if change.has_ended else None,
             begins=(latest[key].begins if key in latest else 0) + has_begun,
         )
+
     return latest.values()
 
 

@@ -118,6 +118,7 @@ def try_channels(control: Control, pattern: str = "") -> tuple[ChannelResult, ..
 def _request_test(control: Control, query: ChannelQuery, leader: str) -> ChannelReport:
     store = control.store
     remaining = TEST_TIMEOUT + _ACCEPT_TIMEOUT
+
     with OpenRequest(
         store,
         control.clock,
@@ -133,8 +134,10 @@ def _request_test(control: Control, query: ChannelQuery, leader: str) -> Channel
                 f"scheduler {leader} did not accept the test within {_ACCEPT_TIMEOUT:g} s",
                 remedy="check that it runs: flowctl ls schedulers",
             )
+
         if not reports:
             reports = request.wait(bool, remaining)
+
     if not reports:
         raise TimedOut(f"scheduler {leader} did not finish the test", remedy="flowctl status")
     return reports[0]

@@ -75,6 +75,7 @@ def set_channel(control: Control, name: str, url: str) -> StoredChannel:
     check_name(name)
     url = url.strip()
     identity = _identity_of(control, url)
+
     secret = secret_values.encrypt(control, CHANNEL_NETWORK, channel_secret_name(name), url)
     channel = StoredChannel(
         name=name,
@@ -85,6 +86,7 @@ def set_channel(control: Control, name: str, url: str) -> StoredChannel:
         updated_by=secret.updated_by,
         updated_at=secret.updated_at,
     )
+
     result = f"channel {name} set to {channel.address}"
     _record(control, "update", name, result, lambda: control.store.alerts.save_channel(channel))
     return channel

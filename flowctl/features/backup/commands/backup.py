@@ -47,6 +47,7 @@ def backup(
     session = session_of(ctx)
     if file == "-" and sys.stdout.isatty():
         raise InvalidInput("cannot write a backup to a terminal", remedy="name a file, or pipe it")
+
     # SIGTERM must clean up as Ctrl-C does.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with _progress(session) as report, session.control() as control:
@@ -55,17 +56,21 @@ def backup(
             rows = backups.write_packed(control, stream, report)
         backups.note_manual(control, began, "" if file == "-" else str(Path(file).absolute()))
         left_files = backups.describe_left_files(control)
+
     if left_files:
         print_message(session.flags, f"warning: {left_files}")
+
     counts = {
         "networks": rows["network"],
         "calls": rows["call"],
         "messages": backups.message_count(rows),
     }
     summary = ", ".join(plural(count, noun[:-1]) for noun, count in counts.items())
+
     if file == "-":
         print_message(session.flags, f"backup written: {summary}")
         return
+
     written = Path(file).stat().st_size
     summary = f"{file} written: {summary}, {size(written)}"
     show_done(session.flags, "backup", file, summary, {**counts, "size": written})
@@ -111,6 +116,7 @@ def recover(
     session = session_of(ctx)
     if file == "-" and sys.stdin.isatty():
         raise InvalidInput("nothing was piped in", remedy="name a file, or pipe a backup")
+
     name = texts.STDIN if file == "-" else file
     with _input(file) as stream:
         if dry_run:
@@ -127,6 +133,7 @@ def recover(
             )
             show_sheet(sheet, session.flags)
             return
+
         _restore(session, stream, name, replace=replace, yes=yes)
 
 
@@ -135,6 +142,7 @@ def _restore(session: Session, stream: BinaryIO, name: str, *, replace: bool, ye
     places = f"{redact(settings.state)} and {redact(settings.broker)}"
     if settings.state.startswith("sqlite:"):
         settings.paths.make()
+
     with _progress(session) as report, open_control(settings, name="flowctl recover") as control:
         if replace and (present := backups.content(control)):
             session.confirm(f"Delete {present} in {places}, and restore {name}?", yes=yes)
@@ -143,6 +151,7 @@ def _restore(session: Session, stream: BinaryIO, name: str, *, replace: bool, ye
             *missing_credentials.warnings(control),
             backups.describe_repeated_work(control, loaded),
         ]
+
     counts = {
         "networks": loaded.rows["network"],
         "calls": loaded.rows["call"] - loaded.incomplete,
@@ -150,6 +159,7 @@ def _restore(session: Session, stream: BinaryIO, name: str, *, replace: bool, ye
     }
     summary = ", ".join(plural(count, noun[:-1]) for noun, count in counts.items())
     show_done(session.flags, "backup", name, f"{name} restored: {summary}", counts)
+
     if loaded.incomplete:
         left = plural(loaded.incomplete, "call")
         print_message(session.flags, f"{left} began while the backup was made, and are not in it")

@@ -377,10 +377,12 @@ def contents(stream: BinaryIO, name: str, *, keep: Collection[str] = ()) -> Cont
     networks: list[str] = []
     messages: Counter[str] = Counter()
     kept: dict[str, list[dict[str, Any]]] = {table: [] for table in keep}
+
     with closing(lines(stream, name)) as read:
         reader = DumpReader(read, name)
         header = reader.header()
         line = reader.next()
+
         # Each table has a header, then a JSON array for each row. The last line counts the rows.
         while not line.startswith('{"rows"'):
             part = reader.read(line, TableHeader)
@@ -389,6 +391,7 @@ def contents(stream: BinaryIO, name: str, *, keep: Collection[str] = ()) -> Cont
                 **dict.fromkeys(_message_tables(), ("queue", _adder(messages))),
             }
             column, add = collectors.get(part.table, ("", None))
+
             while (line := reader.next()).startswith("["):
                 counts[part.table] += 1
                 if add:
@@ -396,7 +399,9 @@ def contents(stream: BinaryIO, name: str, *, keep: Collection[str] = ()) -> Cont
                 if part.table in kept:
                     values = reader.read(line, list[Any])
                     kept[part.table].append(dict(zip(part.columns, values, strict=False)))
+
         reader.end(line, counts.total())
+
     return Contents(
         header=header,
         rows=dict(counts),

@@ -64,17 +64,21 @@ def make(control: Control, job: BackupJob, folder: Path) -> Path:
 def _make(control: Control, job: BackupJob, folder: Path) -> Path:
     now = control.clock.now()
     _make_room(folder, now)
+
     readable, cause = _read_logins(control) if job.public_key else ((), "")
     file = folder / file_names.name_at(now, lacks_logins=bool(cause))
     encrypted = _encrypt(control, job, readable, lacks_logins=bool(cause)) if job.public_key else ""
     _write_checked(control, file, encrypted)
+
     bucket = BackupBucket(job.bucket, job.bucket_credentials) if job.bucket else None
     if bucket:
         bucket.upload(file)
+
     if not cause:
         control.store.backups.note_success(now, bucket.url_of(file.name) if bucket else str(file))
     if bucket:
         _delete_earlier(bucket, file, now)
+
     if cause:
         raise Unavailable(f"it saved all data, but not the passwords of accounts: {cause}")
     return file

@@ -93,15 +93,18 @@ class WorkerSurvey:
         def look() -> ConditionState:
             nonlocal unsure, missing
             returned, unknown = self.request_reports()
+
             # Other messages arrived after the backup began, or are in it.
             suspect = {
                 name for name, queue in returned.items() if queue in unsure or name in missing
             }
             unsure = unknown & {*unsure, *missing.values()}
             missing = {name: returned[name] for name in suspect if not is_copied(name)}
+
             if again := sorted({*unsure, *missing.values()}):
                 self._pause()
                 read(again)
+
             return ConditionState(
                 not again,
                 "the backup is incomplete: workers keep ending or returning messages of "

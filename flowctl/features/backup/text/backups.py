@@ -28,6 +28,7 @@ def sheet(
         ("calls", f"{counts['calls']:,}"),
         ("messages", f"{counts['messages']:,} in {plural(len(messages), 'queue')}"),
     )
+
     document = {
         "name": name,
         "at": at,
@@ -38,4 +39,5 @@ def sheet(
         "queues": messages,
         "rows": rows,
     }
+
     return Sheet("backup", name, properties, document)

@@ -48,11 +48,13 @@ def processor(
     """
     session = session_of(ctx)
     limit = seconds(timeout)
+
     with session.control(timeout=limit) as control:
         copied = copies.copy_processor(control, name, target)
         _show(
             session, copied, f"processor {name} copied to {address_of(copied.network, copied.name)}"
         )
+
         if wait:
             outcome = health.await_processors(
                 control,
@@ -90,6 +92,7 @@ def network(
 def _show(session: Session, copied: Copied, message: str) -> None:
     kind, name = ("processor", copied.name) if copied.name else ("network", copied.network)
     show_done(session.flags, kind, name, message, builtin(copied))
+
     for old, new in copied.plugs.items():
         print_message(
             session.flags,
@@ -102,6 +105,7 @@ def _show(session: Session, copied: Copied, message: str) -> None:
         )
     for secret in copied.missing_secrets:
         print_message(session.flags, f"secret {secret} has no value: flowctl secret set {secret}")
+
     if copied.schedules:
         first = address_of(copied.network, copied.schedules[0])
         what = first_of(copied.schedules)

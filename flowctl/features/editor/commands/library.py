@@ -145,8 +145,10 @@ def insert(
         if dry_run:
             show_plans(session, [planned])
             return
+
         acting = control.with_comment(f"inserted {name} from the library")
         carry_out(session, acting, [planned], wait=wait, limit=seconds(timeout), action="add")
+
         names = [change.name for change in planned.changes.of("processor", "add")]
         print_message(session.flags, f"inserted: {', '.join(names)}")
         for processor in library.selecting_plugs(planned):

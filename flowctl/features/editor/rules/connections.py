@@ -54,11 +54,13 @@ def possible_plugs(
     present = {_identity(plug) for plug in spec.plugs}
     targets = [target for target in _targets(ends, read) if target.name != source]
     required = {target.name: target.required for target in targets}
+
     expansions = {
         from_completion(spec.processors, plug): expanded
         for plug in _candidates(ends.sockets[SocketName(source)], source, targets)
         if (expanded := ends.expanded_plugs(plug))
     }
+
     starts = {source, *(plug.source for expanded in expansions.values() for plug in expanded)}
     upstream = {socket for start in starts for socket in _upstream(start, ends.plugs)}
     plugs = [
@@ -68,6 +70,7 @@ def possible_plugs(
         for plug, expanded in expansions.items()
         if _identity(plug) not in present
     ]
+
     generators = [
         name
         for name in sorted(upstream - {source})
@@ -80,6 +83,7 @@ def possible_plugs(
         for generator in generators
         if _can_gather(plug, ends) and not required[plug.target]
     ]
+
     return _most_usual_first(plugs, spec, required)
 
 
@@ -94,12 +98,14 @@ def _most_usual_first(
         needs = required[plug.target]
         is_missing = plug.argument in needs and (plug.target, plug.argument) not in filled
         is_usual = is_missing if needs else not plug.argument
+
         if is_usual:
             usualness_rank = 0
         elif plug.argument:
             usualness_rank = 1
         else:
             usualness_rank = 2
+
         return (
             plug.allow_cycle,
             plug.kind is not PlugKind.RESULT,

@@ -105,16 +105,19 @@ def fields(spec: NetworkSpec, path: Path, settings: Sequence[Setting] = ()) -> t
     section = part(document if path else with_shared_user(document), path)
     if section is None:
         return ()
+
     keys, values = section
     if isinstance(keys, MapOf):
         return (
             *(_entry_field(keys, name, value) for name, value in values.items()),
             _new_entry_field(keys),
         )
+
     left_out = _excluded_keys(document, path) - values.keys()
     defaults = {key.name: key.default or ("required" if key.required else "") for key in keys.keys}
     if users:
         defaults["run_as"] = users
+
     return tuple(
         structs.replace(
             _field_of(key.kind, key.name, values.get(key.name, UNSET)),

@@ -35,6 +35,7 @@ class PlugEnds:
             for embedded in all_embedded
             for name, socket in embedded.name_sockets().items()
         }
+
         copies = [copy for embedded in all_embedded for copy in embedded.processors({})]
         self._processors = {processor.name: processor for processor in (*spec.processors, *copies)}
         all_ends = {
@@ -42,6 +43,7 @@ class PlugEnds:
             for processor in self._processors.values()
             for socket in processor.sockets
         }
+
         inside = {copy.name for copy in copies}
         self.sockets = {
             name: end for name, end in all_ends.items() if processor_of(name) not in inside
@@ -51,6 +53,7 @@ class PlugEnds:
             for name, socket in names.items()
             if socket in all_ends
         }
+
         self.plugs = [
             expanded_plug for plug in spec.plugs for expanded_plug in self._expand(plug, Notes())
         ]

@@ -133,8 +133,10 @@ def graph(
         ascii=form is Form.ASCII,
         has_numbers=live or bool(at),
     )
+
     if live and at:
         raise InvalidInput("--live and --at exclude each other", remedy="omit one of them")
+
     with session.control() as control:
         name = object_names.the_network(control, network.removeprefix("network/"))
         view = View(control, name, selection, options)
@@ -322,11 +324,14 @@ def frame(view: View, flags: Flags) -> str:
         has_numbers=True,
         rows=5,
     )
+
     topology = view.topology()
     reading = view.read_metrics(topology)
     shown = lines(view.sheets(topology, options), reading.overlay if reading else None)
+
     head = f"{view.name}  {clock_time(view.control.clock.now())}  (press Ctrl-C to stop)"
     picture = [line[:columns] for line in shown]
+
     # The texts are above the drawing, which may be taller than the screen.
     caption = [*_caption(topology, reading), "", ""][:2]
     frame = [head, *map(harmless, caption), "", *_colorize(picture, flags)][:rows]

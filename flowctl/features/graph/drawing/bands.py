@@ -78,24 +78,30 @@ def lay_out_in_bands(parts: Sequence[OrderedComponent], metrics: LayoutMetrics) 
     wires: dict[str, Wire] = {}
     order: dict[str, float] = {}
     x = y = width = height = crossings = 0
+
     for part in sorted(parts, key=lambda part: -len(part.names)):
         long = lay_out([part], metrics)
         bands = _lowest_bands(long, metrics.width)
+
         if x and (len(bands) > 1 or x + bands[0].width > metrics.width):
             x = 0
             y = height
+
         placed = []
         for band in bands:
             placed.append(_Placed(band, x, y))
             y += band.height
+
         boxes |= {name: _moved_box(box, placed) for name, box in long.boxes.items()}
         wires |= {name: _moved_wire(wire, placed) for name, wire in long.wires.items()}
         order |= long.order
         crossings += long.crossings
+
         width = max(width, *(x + band.width for band in bands))
         height = max(height, y)
         x += bands[-1].width + _BETWEEN_PARTS
         y = placed[-1].y
+
     return Layout(
         orient=Orient.LR,
         width=width,

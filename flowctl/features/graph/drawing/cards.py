@@ -135,20 +135,24 @@ def troubles(numbers: ProcessorLive) -> Iterator[Fact]:
     if numbers.is_failing and not (numbers.dead_letters or numbers.failures):
         wordings = ("attempts fail", "failing") if numbers.has_failing_attempts else ("failing",)
         yield Fact("✗", wordings, Role.BAD)
+
     yield from _count("‖", numbers.paused_sockets, Role.WARN, "paused")
     if numbers.sides:
         yield _canary(numbers.sides)
+
     if numbers.limiting and _can_run(numbers) and not numbers.is_rate_limited:
         is_limited = any(wait.reason == HoldReason.LIMIT for wait in numbers.waits)
         yield Fact("▲", ("bottleneck", "limited" if is_limited else "slow"), Role.WARN)
     if numbers.is_rate_limited:
         limit = f"limit {rate(numbers.rate_limit)}/s"
         yield Fact("▲", (f"rate {limit}", limit, "limit"), Role.WARN)
+
     collecting = ("gathering", "open") if numbers.gathers else ("incomplete", "joins")
     yield from _count("◌", numbers.incomplete, Role.WAITING, *collecting)
     yield from _count("↻", numbers.retrying, Role.WARN, "retrying", "retry")
     for wait in numbers.waits:
         yield _wait(wait, numbers.measured_at)
+
     yield from _count("◇", numbers.waiting, Role.WAITING, "waiting", "wait")
     yield from _count("◇", numbers.delayed, Role.PLAIN, "delayed", "later")
     if numbers.lock:
@@ -180,11 +184,13 @@ def _side_rows(sides: Sides, width: int) -> list[Row]:
     new = sides.new
     both = old, new
     is_worse = new.failed * old.calls > old.failed * new.calls
+
     name = [f"@{side.version}" for side in both], (Role.PLAIN, Role.WAITING)
     title = [f"old @{old.version}", f"new @{new.version}"], name[1]
     share = [f"{side.share:g}%" for side in both], (Role.DIM, Role.DIM)
     failed = [*map(_failures, both)], (Role.DIM, Role.BAD if is_worse else Role.DIM)
     took = [_mean(side.median) for side in both], (Role.TIME, Role.TIME)
+
     for columns in (title, share, failed, took), (name, failed, took), (name, failed):
         first, *others = (max(map(len, texts)) for texts, _ in columns)
         if gap := max(0, width - first - sum(others)) // len(others):
@@ -196,6 +202,7 @@ def _side_rows(sides: Sides, width: int) -> list[Row]:
                 )
                 for row in (0, 1)
             ]
+
     return [((cut(text, width), role),) for text, role in zip(*name, strict=True)]
 
 
@@ -281,18 +288,22 @@ def card_rows(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
     """Return two or more lines: the state, the recent calls, and the troubles or else the load."""
     if numbers.sides and (height > 2 or _can_run(numbers)):
         return _rollout_rows(numbers, numbers.sides, width, height)
+
     facts = list(troubles(numbers))
     if numbers.is_task and height <= 3 and _can_run(numbers):
         return _task_rows(numbers, facts, width, height)
+
     shown = facts[: max(1, min(height - 1, 2), height - 2)]
     last = [fact.row(width) for fact in shown]
     omitted_count_text = f" +{len(facts) - len(shown)}"
     if len(facts) > len(shown) and len(last[-1][0][0] + omitted_count_text) <= width:
         last[-1] += ((omitted_count_text, Role.DIM),)
+
     if not last and height > (2 if width >= _CHART_IN_LINE else 3):
         last = [_load(numbers, width)]
     if (partitions := _partitions(numbers, width)) and (room := height - 1 - len(last)) > 0:
         last += partitions[: max(1, room - bool(numbers.rate))]  # the first one replaces the chart
+
     activity = _activity(numbers, width, height - 1 - len(last))
     return [state(numbers).row(width), *activity, *last]
 

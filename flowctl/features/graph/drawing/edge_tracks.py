@@ -107,18 +107,23 @@ def _assign(bends: list[_Bend]) -> int:
     for number, bend in enumerate(bends):
         if bend.free:
             heappush(waiting, (*_urgency(bend), number))
+
     tracks: list[list[_Bend]] = []
     least = [0] * len(bends)
+
     while waiting:
         number = heappop(waiting)[2]
         bend = bends[number]
+
         bend.track = _track(tracks, bend, least[number])
         if bend.track == len(tracks):
             tracks.append([])
         tracks[bend.track].append(bend)
+
         if bend.follows >= 0:
             least[bend.follows] = bend.track + 1
             heappush(waiting, (*_urgency(bends[bend.follows]), bend.follows))
+
     return len(tracks)
 
 
@@ -135,6 +140,7 @@ def _track(tracks: list[list[_Bend]], bend: _Bend, least: int) -> int:
     low = bend.low
     high = bend.high
     right = bend.end > bend.begin
+
     first = least
     for number in range(len(tracks) - 1, least - 1, -1):
         if any(
@@ -143,6 +149,7 @@ def _track(tracks: list[list[_Bend]], bend: _Bend, least: int) -> int:
         ):
             first = number + 1
             break
+
     for number in range(first, len(tracks)):
         if all(other.high < low or high < other.low for other in tracks[number]):
             return number

@@ -164,11 +164,13 @@ def _allowed_choices(graph: Graph, options: PictureOptions) -> Iterator[Choice]:
         )
     if options.width and can_wrap(graph):
         choices_by_detail = _with_bands(choices_by_detail, options)
+
     for choice in choices_by_detail:
         if options.is_one_line is None:
             is_allowed = is_limited or not choice.is_one_line
         else:
             is_allowed = choice.is_one_line is options.is_one_line
+
         if is_allowed and options.orient in (None, choice.orient):
             columns = options.columns or choice.columns
             yield choice._replace(level=options.level or choice.level, columns=columns)
@@ -212,17 +214,21 @@ def _enlarge(
                 choice = taller
                 layout = enlarged
                 break
+
     if choice.in_bands or not options.spread:
         return choice, layout
+
     metrics = _metrics_of(graph, options, choice)
     is_horizontal = choice.orient is _LR
     layers = max((len(component.mesh.layers) for component in components), default=1)
     free = options.width - layout.width if is_horizontal else options.height - layout.height
     share = max(free // (layers + 1), min(2, free // max(1, layers - 1)))
     stretch = max(0, min(share, _MOST_STRETCH[choice.orient]))
+
     # Labels on horizontal lines can use the additional length.
     label = stretch * 2 // 3 if is_horizontal and metrics.label else 0
     metrics = replace(metrics, label=metrics.label + label, stretch=stretch - label)
+
     # A margin remains around cards that moved apart.
     inner = replace(options, height=options.height - 2) if is_horizontal else options
     for apart in range(_MOST_APART[choice.orient], -1, -1):
@@ -241,6 +247,7 @@ def _metrics_of(graph: Graph, options: PictureOptions, choice: Choice) -> Layout
         else _size_without_numbers(vertex, choice)
         for vertex in graph.vertices
     }
+
     is_aligned = (
         choice.is_one_line
         and choice.level is _SHORT
@@ -249,6 +256,7 @@ def _metrics_of(graph: Graph, options: PictureOptions, choice: Choice) -> Layout
     )
     if is_aligned:  # all cards get the same size, like the rows of a table
         cards = dict.fromkeys(cards, max(cards.values(), default=(0, 0)))
+
     return LayoutMetrics(
         orient=choice.orient,
         cards=cards,

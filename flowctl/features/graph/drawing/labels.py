@@ -52,18 +52,22 @@ def plug_texts(numbers: PlugLive | None, level: Level, widths: Sequence[int]) ->
     """
     if numbers is None:
         return [""] * len(widths)
+
     leaving = f"{rate(numbers.out_rate)}/s" if numbers.out_rate else ""
     if not numbers.has_backlog:
         texts = _delay_texts(numbers, leaving, widths) if numbers.delay else [(leaving,), (), ()]
         return [first_fit(width, *wordings) for width, wordings in zip(widths, texts, strict=False)]
+
     depth = amount(numbers.waiting)
     is_full = level is Level.FULL
     waiting = f"{depth} waiting{_ARROWS[numbers.trend]}", f"{depth} waiting"
     forecast = _forecast(numbers) if is_full else ""
+
     if len(widths) == 1:
         parts = [leaving, waiting[0], forecast]
         together = (", ".join(filter(None, included)) for included in (parts, parts[:2]))
         return [first_fit(widths[0], *together, *waiting, f"{depth} wait", leaving)]
+
     differs = is_full and numbers.trend is not Trend.STEADY and numbers.in_rate is not None
     both = f"in {rate(numbers.in_rate)}, out {rate(numbers.out_rate)}/s" if differs else leaving
     choices = (both, leaving), (*waiting, f"◇ {depth}"), (forecast,)

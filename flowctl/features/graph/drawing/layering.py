@@ -16,18 +16,21 @@ def edges_to_reverse(count: int, pairs: Sequence[Pair], weak: Collection[int]) -
     """Return the edges to turn so that no cycle is left, preferring those in `weak`."""
     strong = [index for index in range(len(pairs)) if index not in weak]
     turned = _back_edges(count, pairs, strong)
+
     following: list[list[int]] = [[] for _ in range(count)]
     for index in strong:
         source, target = pairs[index]
         if index in turned:
             source, target = target, source
         following[source].append(target)
+
     for index in sorted(weak):
         source, target = pairs[index]
         if _reaches(following, target, source):
             turned.add(index)
             source, target = target, source
         following[source].append(target)
+
     return turned
 
 
@@ -52,6 +55,7 @@ def _search(
     """Search depth first, and add to `back`; states are 0 (new), 1 (on the stack), 2 (done)."""
     state[root] = 1
     stack = [(root, iter(leaving[root]))]
+
     while stack:
         vertex, rest = stack[-1]
         for index in rest:
@@ -91,6 +95,7 @@ def layers_of(count: int, pairs: Sequence[Pair]) -> list[int]:
     for source, target in pairs:
         following[source].append(target)
         entered[target] += 1
+
     layer = [0] * count
     missing = list(entered)
     order = [vertex for vertex in range(count) if not missing[vertex]]
@@ -100,9 +105,11 @@ def layers_of(count: int, pairs: Sequence[Pair]) -> list[int]:
             missing[target] -= 1
             if not missing[target]:
                 order.append(target)
+
     for vertex in reversed(order):
         if len(following[vertex]) > entered[vertex]:
             layer[vertex] = min(layer[target] for target in following[vertex]) - 1
+
     return layer
 
 
@@ -143,6 +150,7 @@ def _chain(mesh: Mesh, levels: list[int], index: int, source: int, target: int) 
     """Add the segments and bends of an edge to a mesh, and return the segments."""
     chain = []
     here = source
+
     for level in range(levels[source] + 1, levels[target] + 1):
         there = target
         if level < levels[target]:
@@ -150,12 +158,15 @@ def _chain(mesh: Mesh, levels: list[int], index: int, source: int, target: int) 
             levels.append(level)
             mesh.above.append([])
             mesh.below.append([])
+
         segment = len(mesh.upper)
         mesh.upper.append(here)
         mesh.lower.append(there)
         mesh.edge.append(index)
         mesh.below[here].append(segment)
         mesh.above[there].append(segment)
+
         chain.append(segment)
         here = there
+
     return chain

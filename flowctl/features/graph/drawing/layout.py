@@ -166,22 +166,27 @@ def lay_out(components: Sequence[OrderedComponent], metrics: LayoutMetrics) -> L
         component for component in placed_components if component.component.edges or not table_cells
     ] + table_cells
     limit = metrics.width or max([component.width for component in placed_components], default=0)
+
     boxes: dict[str, Box] = {}
     wires: dict[str, Wire] = {}
     order: dict[str, float] = {}
     x = y = width = height = 0
+
     for component in placed_components:
         is_cell = bool(table_cells) and not component.component.edges
         starts_table = len(table_cells) > 1 and component is table_cells[0]
         if x and (starts_table or x + component.width > limit):
             x = 0
             y = height if is_cell and component is not table_cells[0] else height + 1
+
         boxes.update(component.boxes(x, y))
         wires.update(component.wires(x, y))
         order.update(component.order(y if component.is_horizontal else x // 2))
+
         width = max(width, x + component.width)
         height = max(height, y + component.height)
         x += component.width + (1 if is_cell else 3)
+
     layout = Layout(
         orient=metrics.orient,
         width=width,
@@ -266,15 +271,18 @@ class _PlacedComponent:
         self.component = component
         self.metrics = metrics
         self.is_horizontal = metrics.orient is Orient.LR
+
         mesh = component.mesh
         self.cards = [metrics.cards[name] for name in component.names]
         self.positions = self._place_along_layers()
         self.depth = [self._layer_depth(layer) for layer in mesh.layers]
+
         self.start = [0]
         self.head: list[int] = []
         self.moves: list[list[tuple[int, int]]] = [[] for _ in mesh.upper]
         for number, layer in enumerate(mesh.layers[:-1]):
             self._open_gap(number, [s for item in layer for s in mesh.below[item]])
+
         length = self.start[-1] + self.depth[-1]
         breadth = self._breadth()
         self.width, self.height = (length, breadth) if self.is_horizontal else (breadth, length)
@@ -283,6 +291,7 @@ class _PlacedComponent:
         mesh = self.component.mesh
         label = self.metrics.label
         extent = [1] * len(mesh.upper)
+
         if self.is_horizontal:
             sizes = [rows for _, rows in self.cards]
         else:
@@ -290,6 +299,7 @@ class _PlacedComponent:
             sizes = [columns // 2 + 1 for columns, _ in self.cards]
             for chain in mesh.chains:
                 extent[chain[-1]] = (label + 4) // 2 if label else 1
+
         gap = 0 if self.metrics.dense and not self.is_horizontal else 1
         if self.metrics.in_bands:
             return place_mesh(mesh, sizes, extent, gap=0, centred=self.metrics.centred, tight=True)
@@ -394,18 +404,22 @@ class _PlacedComponent:
         positions = self.positions
         chain = mesh.chains[index]
         layer = layer_of[mesh.upper[chain[0]]]
+
         deep = self.depth[layer] if self.is_horizontal else self.cards[mesh.upper[chain[0]]][1]
         cross = positions.above(mesh, chain[0])
         way = [(self.start[layer] + deep, cross)]
+
         for segment in chain:
             way += self._corners(segment, layer, cross)
             cross = positions.below(mesh, segment)
             layer = layer + 1
         end = self.start[layer] - 1
         way.append((end, cross))
+
         points = [
             Point(x + a, y + b) if self.is_horizontal else Point(x + 2 * b, y + a) for a, b in way
         ]
+
         last = points[-1]
         back = index in self.component.back
         label = Point(last.x - 1 - self.metrics.label - self.metrics.stretch // 2, last.y)

@@ -112,11 +112,13 @@ def _as_before(mesh: Mesh, seed: Mapping[int, float]) -> None:
                 neighbour_keys = [keys[end] for end in ends if end in keys]
                 if neighbour_keys:
                     keys[item] = sum(neighbour_keys) / len(neighbour_keys)
+
     for chain in mesh.chains:
         first = keys.get(mesh.upper[chain[0]], 0.0)
         last = keys.get(mesh.lower[chain[-1]], first)
         for step, segment in enumerate(chain[:-1], 1):
             keys[mesh.lower[segment]] = first + (last - first) * step / len(chain)
+
     for layer in mesh.layers:
         layer.sort(key=lambda item: (keys.get(item, 0.0), item))
 
@@ -128,18 +130,22 @@ def _sweep(mesh: Mesh) -> None:
     best = [list(layer) for layer in mesh.layers]
     least = crossings(mesh)
     idle = 0
+
     for number in range(rounds):
         if not least or idle == 6:
             break
+
         _pull(mesh, downwards=number % 2 == 0)
         if items < 400:
             _swap_neighbours(mesh, frozenset())
+
         count = crossings(mesh)
         idle += 1
         if count < least:
             best = [list(layer) for layer in mesh.layers]
             least = count
             idle = 0
+
     mesh.layers[:] = best
 
 

@@ -95,18 +95,21 @@ def texts(
     """Yield the text of every slot of a drawing, or of those in a part of it, with its kind."""
     picture = drawing.picture
     shown = (overlay or Overlay()) if drawing.options.has_numbers else None
+
     all_texts: list[Written] = []
     for edge in drawing.graph.edges:
         if label := picture.labels.get(edge.name):
             slots = (label, *picture.captions.get(edge.name, ()))
             if any(_is_in(window, slot) for slot in slots):
                 all_texts += _edge_texts(edge, slots, shown, drawing.level)
+
     for vertex in drawing.graph.vertices:
         slots = picture.cards[vertex.name]
         if any(_is_in(window, slot) for slot in slots):
             all_texts += _card_texts(
                 vertex, slots, _numbers(drawing, shown, vertex), is_one_line=drawing.is_one_line
             )
+
     for written in all_texts:
         yield written._replace(text=plain(written.text)) if drawing.options.ascii else written
 
@@ -130,6 +133,7 @@ def _numbers(drawing: Drawing, overlay: Overlay | None, vertex: Vertex) -> Proce
     numbers = overlay.of(vertex.name) if overlay else None
     if overlay is None or numbers is None or not numbers.waiting:
         return numbers
+
     waiting = numbers.waiting
     picture = drawing.picture
     for edge in drawing.graph.edges:
@@ -143,6 +147,7 @@ def _numbers(drawing: Drawing, overlay: Overlay | None, vertex: Vertex) -> Proce
                 "wait" in label.text for label in _edge_texts(edge, slots, overlay, drawing.level)
             ):
                 waiting -= overlay.plugs[edge.name].waiting - overlay.plugs[edge.name].held
+
     return structs.replace(numbers, waiting=max(0, waiting))
 
 
@@ -151,6 +156,7 @@ def _card_texts(
 ) -> Iterator[Written]:
     title, *inside = slots
     yield Written(title, vertex.title, TextKind.TITLE, vertex.name)
+
     fixed: list[Row] = [] if is_one_line else [((row, Role.DIM),) for row in vertex.rows]
     height = len(inside) - len(fixed)
     rows: list[Row] = [()] * height
@@ -162,6 +168,7 @@ def _card_texts(
         ]
     elif numbers:
         rows[:_MOST_ROWS] = card_rows(numbers, inside[0].width - 1, min(height, _MOST_ROWS))
+
     for number, (slot, row) in enumerate(zip(inside, [*rows, *fixed], strict=True), 1):
         row_text = "".join([piece for piece, _ in row])
         yield Written(slot, row_text, TextKind.ROW, vertex.name, number, row)

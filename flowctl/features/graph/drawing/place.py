@@ -58,17 +58,20 @@ def place_mesh(
     """
     _order_pins(mesh)
     extent, overhangs = _free_last_labels(mesh, extent)
+
     bends = len(mesh.above) - mesh.vertex_count
     size = [
         *(_size_with_pins(mesh, item, sizes[item], extent) for item in range(mesh.vertex_count)),
         *[1] * bends,
     ]
     positions = Positions([0] * len(size), size, [0] * len(mesh.upper), [0] * len(mesh.upper))
+
     for item in range(mesh.vertex_count):
         _spread(positions.leave, mesh.below[item], size[item], [1] * len(mesh.below[item]))
         _spread(
             positions.enter, mesh.above[item], size[item], [extent[s] for s in mesh.above[item]]
         )
+
     if tight:
         limit = max(sum(size[item] + gap for item in layer) - gap for layer in mesh.layers)
     room = [limit - used for used in overhangs] if limit else []
@@ -161,15 +164,18 @@ class _Solver:
         for layer, packed_starts in zip(self.mesh.layers, self.packed_starts, strict=True):
             for item, packed_start in zip(layer, packed_starts, strict=True):
                 self.positions.start[item] = packed_start
+
         numbers = range(len(self.mesh.layers))
         rounds = 3 if len(self.positions.start) < 1500 else 1
         sweeps = [(number, True, False) for number in numbers]
         sweeps += [(number, False, True) for number in reversed(numbers)]
         last = [(number, True, True) for number in [*numbers, *reversed(numbers)]]
+
         for number, above, below in [*sweeps * rounds, *last]:
             self._place_layer(number, above=above, below=below)
             if not centred:
                 self._move_pins_of(number)
+
         if centred:
             for number in [*numbers, *reversed(numbers)]:
                 self._move_pins_of(number)
@@ -204,14 +210,17 @@ class _Solver:
         start = positions.start
         leave = positions.leave
         enter = positions.enter
+
         if above:
             for s in mesh.above[item]:
                 preferred = start[mesh.upper[s]] + leave[s] - enter[s] - packed_start
                 preferences += [preferred] * self.weight[s]
+
         if below:
             for s in mesh.below[item]:
                 preferred = start[mesh.lower[s]] + enter[s] - leave[s] - packed_start
                 preferences += [preferred] * self.weight[s]
+
         preferences.sort()
         return preferences
 
@@ -246,16 +255,19 @@ def _slide(
     if len(segments) == 1:
         pins[segments[0]] = min(max(preferred[0], 1), room + 1 - extent[0])
         return
+
     packed_starts = []
     here = 1
     for width in extent:
         packed_starts.append(here)
         here += width
+
     most = room + 1 - here
     preferences = [
         [preferred - packed_start]
         for preferred, packed_start in zip(preferred, packed_starts, strict=True)
     ]
+
     for segment, packed_start, shift in zip(segments, packed_starts, fit(preferences), strict=True):
         pins[segment] = packed_start + min(max(shift, 0), most)
 

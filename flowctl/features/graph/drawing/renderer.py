@@ -58,6 +58,7 @@ def paint(graph: Graph, layout: Layout, glyphs: Glyphs, *, has_numbers: bool = F
     """Render a layout without texts; with `has_numbers` it has slots for measurements."""
     canvas = [[" "] * layout.width for _ in range(layout.height)]
     wires = [(edge, layout.wires[edge.name]) for edge in graph.edges]
+
     # Horizontal, then vertical, then corners: where two lines cross, the horizontal one has the
     # gap.
     for edge, wire in wires:
@@ -66,22 +67,26 @@ def paint(graph: Graph, layout: Layout, glyphs: Glyphs, *, has_numbers: bool = F
         _paint_down(canvas, wire, stroke(edge, wire, glyphs).down)
     for _, wire in wires:
         _paint_corners(canvas, [_pin(wire, layout.orient), *wire.points], glyphs)
+
     for box in layout.boxes.values():
         _paint_box(canvas, box, glyphs)
     for _, wire in wires:
         _paint_ends(canvas, wire, layout, glyphs)
+
     if not has_numbers:
         _paint_notes(
             canvas, [layout.boxes[vertex.name] for vertex in graph.vertices if vertex.note]
         )
     for frame in layout.frames:
         _paint_frame(canvas, frame, glyphs.frame)
+
     labels = _label_slots(wires, layout, glyphs)
     slots = (
         partial(_slots_with_numbers, titles=title_widths(graph))
         if has_numbers
         else _slots_without_numbers
     )
+
     return Picture(
         layout=layout,
         rows=tuple(["".join(row) for row in canvas]),

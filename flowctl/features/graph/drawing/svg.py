@@ -55,16 +55,19 @@ def _line(edge: Edge, wire: Wire, orient: Orient) -> str:
     if wire.back:
         dx = -dx
         dy = -dy
+
     first = wire.points[0]
     last = wire.points[-1]
     way = [_at(first.x - dx / 2, first.y - dy / 2), *map(_cell, wire.points)]
     way.append(_at(last.x + dx / 2, last.y + dy / 2))
+
     if edge.is_faint:
         kind = "calls"
     elif edge.error:
         kind = "error"
     else:
         kind = "back" if wire.back else "plain"
+
     return f'<polyline class="{kind}" marker-end="url(#head)" points="{" ".join(way)}"/>'
 
 

@@ -75,13 +75,16 @@ def measure(control: Control, network: str, moment: datetime) -> PastGraph:
     now = control.clock.now()
     if moment > now:
         raise InvalidInput(f"{clock_time(moment, 'seconds')} is in the future")
+
     kept = {age.kind: age.seconds for age in retention.ages(control)}
     names = _names_since(control, network, moment)
     records = _Records(control, network, names, moment, kept, (now - moment).total_seconds())
+
     spec, version = records.recipe()
     topology = topology_of(structs.replace(spec, name=records.former), moment)
     observed = tuple(map(records.with_observations, topology.processors))
     topology = structs.replace(topology, processors=observed)
+
     reading = records.to_reading(topology)
     topology = structs.replace(topology, network=structs.replace(topology.network, name=network))
     return PastGraph(
@@ -249,6 +252,7 @@ class _Records:
             now=self.moment,
             has_calls=self.has("calls"),
         ).read()
+
         limit = reading.limit if self.is_measured and self.has("calls") else None
         processors = {
             name: self._recorded_numbers(
@@ -260,6 +264,7 @@ class _Records:
             name: with_state(numbers, processors[processor_of(SocketName(name))])
             for name, numbers in reading.overlay.sockets.items()
         }
+
         overlay = Overlay(plugs=reading.overlay.plugs, processors=processors, sockets=sockets)
         return replace(reading, overlay=overlay, limit=limit)
 

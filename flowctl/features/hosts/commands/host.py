@@ -161,36 +161,43 @@ def passwd(
     session = session_of(ctx)
     check_columns(passwords((), SystemClock().now()), session.flags)
     check_new(out)
+
     with session.control(allow_newer=True) as control:
         targets = find_targets(control, hosts or [], {"key": key, "path": path})
         await_turn(ctx, targets)
+
         change = host_passwords.PasswordChange(
             control, lambda name, line: print_message(session.flags, f"{name}: {line}"),
             account=account, management=management_address(management),
         )  # fmt: skip
         outcomes = change.check(targets)
         logins = change.description
+
         if change.is_interrupted:
             print_message(
                 session.flags, "an earlier change was interrupted; this command completes it"
             )
+
         try:
             if not force:
                 change.check_all_reached(outcomes)
             if dry_run:
                 print_message(session.flags, f"would change the passwords of {logins}")
                 return
+
             session.confirm(f"Change the passwords of {logins}?", yes=yes)
             outcomes = change.run(targets, outcomes, force=force)
             if not change.is_changed:  # a host has failed since the check; this raises
                 change.check_all_reached(outcomes)
         finally:
             show_table(passwords(outcomes, SystemClock().now()), session.flags)
+
         print_message(session.flags, f"passwords of {logins} changed")
         _store_passwords(session, change.urls, out)
         if disconnect:
             change.disconnect()
             print_message(session.flags, "their open connections are closed")
+
     _check_all_changed(session, outcomes)
 
 

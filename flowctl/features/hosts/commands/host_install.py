@@ -124,14 +124,17 @@ def install(
     host_commands.check_outcome_columns(session)
     if new_authority and not servers:
         raise InvalidInput("--new-authority needs --servers", remedy="add --servers HOST")
+
     labels = tuple(label) if label else None
     check_labels(labels or ())
     requested = RequestedOptions(slots=slots, labels=labels, scheduler=scheduler)
     how = {"key": key, "path": path, "python": python}
+
     targets, servers_addresses = _find_hosts(ctx, hosts, servers or [], how)
     api_hosts = {_target_name("--api", name, targets) for name in api or ()}
     progress = host_commands.start_progress(session, targets)
     installation = Installation(targets, requested, progress.report, api=api_hosts)
+
     set_up_backups = partial(
         BackupSetup,
         session.settings,
@@ -140,20 +143,24 @@ def install(
         requested=requested_backups(backups, targets),
         bucket_credentials=bucket_credentials(backups),
     )
+
     if servers:
         host_commands.await_turn(ctx, [*targets, *servers_addresses])
         carriers = ServersHosts(servers_addresses, progress.report)
         cluster = NewCluster(
             session.settings, carriers, installation, replaces_authority=new_authority
         )
+
         notes = cluster.warnings()
         if cluster.is_new:
             misread = servers_option.misreading_warnings(ctx, carriers.name.split(","))
             notes += [(carriers.name, line) for line in misread]
+
         setup = set_up_backups(servers=carriers)
         _install_cluster(session, installation, cluster, setup, progress, yes=yes, notes=notes)
     else:
         _install_hosts(ctx, installation, targets, set_up_backups(servers=None), progress, yes=yes)
+
     host_commands.show_outcomes(session, installation.outcomes)
 
 
@@ -164,6 +171,7 @@ def _find_targets(
     if has_cluster:
         with session.control(allow_newer=True) as control:
             return host_commands.find_targets(control, names, how)
+
     if groups := [name for name in names if name.startswith("@")]:
         try:
             return _find_targets(session, names, how, has_cluster=True)
@@ -171,9 +179,11 @@ def _find_targets(
             command = "flowctl host install HOST --servers HOST"
             error.remedy = f"only the database knows {groups[0]}; to start it, run: {command}"
             raise
+
     if session.settings.shared:
         with suppress(FlowError), session.control(allow_newer=True) as control:
             return host_commands.find_targets(control, names, how)
+
     personal = addresses.personal_addresses(session.settings)
     return host_commands.with_options(addresses.resolve_among(names, personal), how)
 
@@ -193,15 +203,18 @@ def _find_hosts(
     session = session_of(ctx)
     if not servers:
         return _find_targets(session, hosts, how, has_cluster=True), []
+
     find = partial(_find_targets, session, how=how, has_cluster=False)
     others, following = servers_option.split_hosts(ctx, hosts)
     targets = find(others or hosts)
+
     if others and following:
         listed = {target.name for target in targets}
         if any(addresses.resolve(word, targets).name in listed for word in following):
             servers = [*servers, *following]
         else:
             targets = find(hosts)
+
     names = servers_option.read_names(servers)
     unlisted = [name for name in names if addresses.resolve(name, targets) not in targets]
     known = [*(find(unlisted) if unlisted else ()), *targets]
@@ -237,15 +250,18 @@ def _install_hosts(
     """Install hosts for the servers of the current context."""
     session = session_of(ctx)
     settings = session.settings
+
     with session.control(allow_newer=True) as control:
         host_commands.check_cluster(control, targets)
         host_commands.await_turn(ctx, targets)
         installation.survey()
+
         plan = list(installation.plan(settings.state, settings.broker))
         facts = cluster_facts.read(control)
         backups = setup if setup.applies_without_servers(facts.nightly) else None
         notes = [] if backups or facts.nightly else backup_setup.missing_warnings(settings)
         _confirm(session, plan, installation, backups, facts, yes=yes, notes=notes)
+
         with progress:
             installation.install_python()
             installation.run(control, progress.end)
@@ -308,6 +324,7 @@ def _confirm(
     if backups and facts:
         plan += backups.plan(facts.nightly, facts.hosts)
         warnings += backups.warnings(facts.nightly, facts.hosts)
+
     show_plan(session, plan, warnings)
     if arriving and facts and facts.is_empty:
         write_stderr(

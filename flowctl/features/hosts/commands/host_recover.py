@@ -91,27 +91,34 @@ def recover(
     settings = session.settings
     if settings.readonly:
         raise Denied("flowctl is read-only", remedy="use a context that allows changes")
+
     servers, hosts = _read_names(ctx, servers, hosts or [])
     personal = addresses.personal_addresses(settings)
     named = host_commands.with_options(addresses.resolve_among(hosts, personal), {"key": key})
     targets = addresses.resolve_among(servers, [*named, *personal])
     targets = host_commands.with_options(targets, {"key": key})
+
     known = list({host.name: host for host in (*personal, *named, *targets)}.values())
     ssh_key = targets[0].key if key else ""
     progress = HostProgress(session.flags, ())
     reachable = host_commands.with_options(known, {"key": key})
+
     settings.paths.make()
     with TemporaryDirectory(prefix="recovery-", dir=settings.paths.data) as folder:
         find = partial(backup_sources.find, source, reachable, Path(folder), progress.report)
         backup = _find_in_turn(ctx, find, reachable, key)
+
         carriers = ServersHosts(targets, progress.report)
         key_file = expand(recovery_key) if recovery_key else credentials.key_file(settings)
         keys = None if recovery_key == NONE else recovery.decrypt(backup, key_file)
+
         steps = Recovery(settings, backup, keys, carriers, named, progress.report, key=ssh_key)
         warnings = list(steps.warnings())
         show_plan(session, steps.plan(), warnings)
         session.confirm(f"Recover the cluster on {carriers.name}?", yes=yes)
+
         context = _run(session, steps, progress)
+
     for name, line in warnings:
         print_message(session.flags, f"{name}: {line}")
     report_context(session, context)

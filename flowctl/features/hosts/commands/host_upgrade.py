@@ -48,28 +48,34 @@ def upgrade(
     session = session_of(ctx)
     host_commands.check_outcome_columns(session)
     names = hosts or ["@all"]
+
     with session.control(allow_older=True) as control:
         targets = host_commands.find_targets(control, names, {"key": key, "path": path})
         host_commands.check_owner(control)
+
         requested = host_install.requested_backups(backups, targets)
         is_whole = "@all" in names or requested is not None
         servers = cluster_update.servers_of(control) if is_whole else []
         host_commands.await_turn(ctx, [*servers, *targets])
+
         progress = host_commands.start_progress(session, targets)
         update = ClusterUpdate(control, targets, progress.report)
         if is_whole:
             update.include_cluster(servers, requested, host_install.bucket_credentials(backups))
+
         _confirm(session, control, update, yes=yes)
         wheels = WheelSet(secret_keys=host_commands.secret_keys(session, control))
         with progress:
             update.update_members()
             outcomes = Upgrade(control, wheels, progress.report).run(targets, progress.end)
             outcomes = update.set_up_backups(outcomes)
+
         outcomes = host_records.with_schedulers(control, outcomes)
         unlisted = host_records.unlisted_agents(control) if "@all" in names else ()
         for name in unlisted:
             warning = f"agent {name} is not on the list of hosts, and was not upgraded"
             print_message(session.flags, f"warning: {warning}; add it with `flowctl host install`")
+
     host_commands.show_outcomes(session, outcomes)
 
 

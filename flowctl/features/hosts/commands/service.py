@@ -49,6 +49,7 @@ def install(
     """Install, enable and start the systemd units of the daemons."""
     session = session_of(ctx)
     selected = programs or list(systemd_units.PROGRAMS)
+
     if show:
         texts = [text for program in selected for text in _unit_texts(program)]
         emit("\n".join(texts))
@@ -56,13 +57,16 @@ def install(
             shared = systemd_units.find_file(systemd_units.SHUTDOWN)
             print_message(session.flags, f"if this host runs servers, also install {shared}")
         return
+
     names = ", ".join(systemd_units.unit_name(program) for program in selected)
     if root == Path("/"):
         session.confirm(f"Install {names} on this machine?", yes=yes)
     else:
         warn_ignored(session.flags, {"--enable": enable and is_given(ctx, "enable")}, "with --root")
+
     for file in systemd_units.install(selected, root=root, enable=enable):
         print_message(session.flags, f"wrote {file}")
+
     if systemd_units.PODMAN in selected and root == Path("/"):
         for line in subordinate_ids.describe(systemd_units.USER):
             print_message(session.flags, line)

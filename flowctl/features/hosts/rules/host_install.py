@@ -388,18 +388,22 @@ def build(
             "its python3 cannot make a venv with pip",
             remedy="install it there: apt install python3-venv",
         )
+
     inner = f"{folder}/bin/python"
     tool = f"{folder}/installer"
     bare = ("--without-pip",) if pip else ()
+
     yield InstallStep(run=("mkdir", "-p", facts.path))
     yield InstallStep(
         run=(python, "-m", "venv", *bare, folder), description=f"making a venv in {folder}"
     )
+
     installer: tuple[str, ...] = ("-m", "pip")
     if pip:
         installer = ("-P", "-c", _RUN_PIP, tool) if facts.python >= (3, 12) else (f"{tool}/pip",)
         yield InstallStep(send=pip, to=f"{folder}/{pip}")
         yield InstallStep(run=(inner, "-m", "zipfile", "-e", f"{folder}/{pip}", tool))
+
     yield InstallStep(send=wheel, to=f"{folder}/{wheel}")
     yield InstallStep(send=VERSIONS, to=f"{folder}/{VERSIONS}")
     yield InstallStep(
@@ -411,6 +415,7 @@ def build(
         ),
         description="installing flowctl and what it needs",
     )
+
     yield InstallStep(
         run=("rm", "-rf", tool, f"{folder}/{wheel}", *([f"{folder}/{pip}"] if pip else []))
     )

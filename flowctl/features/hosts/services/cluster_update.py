@@ -65,6 +65,7 @@ class ClusterUpdate:
         """
         self._is_offer = requested is None
         has_backups = requested is not None or self._nightly is None
+
         carriers = None
         try:
             if len(servers) > 1 or (servers and has_backups and requested != OFF):
@@ -78,8 +79,10 @@ class ClusterUpdate:
                 (HERE, f"warning: the servers are not updated: {error.message}"),
                 (HERE, f"try: flowctl host install @all --servers {names}"),
             ]
+
         if carriers:
             self._members = [host for host in carriers.hosts if host.facts.is_outdated_member]
+
         if has_backups:
             self._backups = BackupSetup(
                 self._control.settings,

@@ -35,13 +35,16 @@ def remove_or_forget(
     except FlowError as error:
         if host.name not in {known.name for known in addresses.known_addresses(control)}:
             raise
+
         if not force:
             advice = f"if the host is gone for good: flowctl host remove {host.name} --force"
             error.remedy = "; ".join(filter(None, (error.remedy, advice)))
             raise
+
         forget(control, host, report)
         message = f"nothing was deleted there: {error.message}"
         return HostOutcome(host.name, "forgotten", agent=host.agent, message=message)
+
     _delete_accounts(control, replace(host, agent=outcome.agent or host.agent), report)
     addresses.forget(control, replace(host, agent=outcome.agent))
     return outcome

@@ -84,9 +84,11 @@ def check_owners(shell: Shell, host: HostAddress) -> None:
         ("--path", host.path, f"{host.path}/{host_install.CURRENT}/bin/flowctl"),
         ("--python", host.python, host.python),
     )
+
     for option, value, program in programs:
         if value not in host.unconfirmed:
             continue
+
         reason = ""
         if option == "--python" and not _PYTHON.fullmatch(value):
             reason = "is not the name of a Python"
@@ -94,6 +96,7 @@ def check_owners(shell: Shell, host: HostAddress) -> None:
             output = shell.run(["sh", "-c", _OTHER_OWNER, "sh", program])
             if file := output.rpartition("file=")[2].strip():
                 reason = f"is not safe: another user can change {file}"
+
         if reason:
             raise Refused(
                 f'"{value}" in the list of hosts {reason}',

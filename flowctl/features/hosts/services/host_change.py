@@ -65,9 +65,11 @@ def try_out(
     config = host_certificates.deliver(shell, facts, config)
     command = [f"{facts.path}/{release}/bin/flowctl", "resident", "try"]
     trial = plans.answer(shell.run_with_secrets(command, msgspec.json.encode(config)), Trial)
+
     if trial.has_new_urls:
         for file in trial.own_files:
             shell.report(f"warning: its daemons keep the URL in {file}; change that file yourself")
+
     is_renewed = facts.release not in ("", release)
     needs_new_workers = trial.has_new_urls or trial.was_interrupted or is_renewed
     return HostChange(
@@ -93,6 +95,7 @@ def carry_out(control: Control, change: HostChange, report: Report) -> HostOutco
         # After an interruption, the configuration to return to is the one before that change.
         if not (change.is_first or change.was_interrupted):
             host_install.copy_config(shell, f"{change.facts.path}/{plans.CONFIG_FILE}", earlier)
+
         old_workers = _workers(control, change)
         try:
             began, agent = _start(control, shell, change)
@@ -100,9 +103,11 @@ def carry_out(control: Control, change: HostChange, report: Report) -> HostOutco
             if change.is_first:
                 raise
             raise _take_back(control, change, old_workers, error, report) from error
+
         shell.run(["rm", "-f", "--", earlier])
         if not change.is_first:
             _drop_unused_logins(control, shell, change)
+
     _report_first_accounts(change, began, report)
     if change.is_first and began.command != str(host_launcher.SHARED):
         report(f"the command flowctl is {began.command} there")
@@ -141,8 +146,10 @@ def _report_first_accounts(change: HostChange, began: Resident, report: Report) 
         if before and not before.lacks_owner:
             report("try: flowctl host passwd")
         return
+
     if not change.config.accounts or (before and before.accounts):
         return
+
     if began.keeper != "systemd":
         config = f"{change.facts.path}/{plans.CONFIG_FILE}"
         report(f"warning: without services, tasks can read the owner's URLs in {config}")
@@ -170,8 +177,10 @@ def _take_back(
 ) -> Refused:
     """Let a host use its earlier release and configuration; return the error for the user."""
     report(f"taking the change back: {error.message}")
+
     facts = change.facts
     earlier = f"{facts.path}/{plans.EARLIER_CONFIG_FILE}"
+
     try:
         # A new connection, as the failure may be the loss of the other one.
         with host_access.connect(change.host, report) as shell:
@@ -189,4 +198,5 @@ def _take_back(
             f"{error.message}; taking the change back failed: {second.message}",
             remedy=second.remedy or error.remedy,
         )
+
     return Refused(f"the change was taken back: {error.message}", remedy=error.remedy)

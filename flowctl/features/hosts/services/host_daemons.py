@@ -124,12 +124,14 @@ def activate(clock: Clock, *, adds_api: bool = False) -> Resident:
     content = (release / host_install.CONFIG_FILE).read_bytes()
     config = decoding.decode(content, HostConfig)
     before = _config(place)
+
     # This file remains after an interrupted activation, so that the next one restarts the daemons.
     begun = release / "begun"
     earlier = (place / host_install.CURRENT).resolve()
     renewed = earlier != release
     changed = before != config or renewed or begun.exists()
     changed |= _install_keys(release / host_install.SECRET_KEYS, place)
+
     # Write the configuration before the start, so that a failed start can be inspected and
     # repeated.
     begun.touch()
@@ -137,9 +139,11 @@ def activate(clock: Clock, *, adds_api: bool = False) -> Resident:
         _pass_on_passwords(before, config, _files(config, place).passwords)
     if by_systemd():
         host_launcher.share_config(release / host_install.CONFIG_FILE)
+
     (release / host_install.CONFIG_FILE).replace(place / host_install.CONFIG_FILE)
     _point(place / host_install.CURRENT, release)
     command = host_launcher.add_link(place, is_service=by_systemd())
+
     if by_systemd():
         if before and before.scheduler and not config.scheduler:
             systemd_units.uninstall(["schedulerd"])
@@ -148,11 +152,13 @@ def activate(clock: Clock, *, adds_api: bool = False) -> Resident:
             _add_api()
     else:
         is_restarted = _start_processes(config, place, clock, changed=changed)
+
     begun.unlink()
     _prune(place, {release, earlier})
     _prune_certificates(
         place, [config, before, read_config(place / host_install.EARLIER_CONFIG_FILE)]
     )
+
     return msgspec.structs.replace(look(), is_restarted=is_restarted, command=command)
 
 
@@ -164,6 +170,7 @@ def look() -> Resident:
     """
     release = Path(sys.prefix).resolve()
     config = _required_config(release.parent)
+
     if by_systemd():
         unit = next(
             unit
@@ -177,6 +184,7 @@ def look() -> Resident:
         agent = next((member for member in members if member.program == "agentd"), None)
         pid = agent.pid if agent and local_daemons.is_alive(agent) else 0
         sentence = local_daemons.last_words(agent) if agent else "it has never been started"
+
     keeper = "systemd" if by_systemd() else "nobody"
     name = socket.gethostname()
     return Resident(
@@ -265,6 +273,7 @@ def leave(clock: Clock, *, purge: bool) -> RemovableFiles:
     config = _config(place)
     ours = host_launcher.find_link(place, is_service=by_systemd())
     ours += [place / name for name in _OWN_FILES]
+
     if by_systemd() and config:
         systemd_units.uninstall((*_services(config, place), systemd_units.PODMAN))
         if not any(unit.installed for unit in systemd_units.status()):
@@ -277,9 +286,11 @@ def leave(clock: Clock, *, purge: bool) -> RemovableFiles:
         paths = _settings(config, place).paths
         local_daemons.stop(paths, local_daemons.alive(paths), clock)
         ours.append(paths.passwords)
+
     _end_workers(place, clock)
     if purge:
         ours.append(place / host_install.HOME)
+
     ours += [path for path in place.iterdir() if host_install.is_release(path.name)]
     others = sorted(str(path) for path in place.iterdir() if path not in ours)
     return RemovableFiles(ours=tuple(str(our) for our in ours), others=tuple(others))
@@ -396,7 +407,9 @@ def _start_processes(config: HostConfig, place: Path, clock: Clock, *, changed: 
         and len(running) == len(local_daemons.recorded_daemons(settings.paths))
     ):
         return False
+
     local_daemons.stop(settings.paths, running, clock)
+
     scheduler = config.urls_of("schedulerd")
     request = local_daemons.StartRequest(
         agents=(settings.agent,),

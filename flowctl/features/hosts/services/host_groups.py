@@ -49,11 +49,14 @@ def members(control: Control, words: Sequence[str]) -> list[str]:
     """
     if not any(word.startswith("@") for word in words):
         return list(words)
+
     groups = read_groups(control.settings)
     known = addresses.known_addresses(control)
+
     by_name: dict[str, str] = {}
     waiting = list(words)
     expanded = set[str]()
+
     while waiting:
         word = waiting.pop(0)
         if not word.startswith("@"):
@@ -61,15 +64,18 @@ def members(control: Control, words: Sequence[str]) -> list[str]:
         elif word not in expanded:  # groups may contain groups
             expanded.add(word)
             waiting = [*_hosts(control, word[1:], groups), *waiting]
+
     return list(by_name.values())
 
 
 def _hosts(control: Control, group: str, groups: Mapping[str, Sequence[str]]) -> Sequence[str]:
     if group in groups:
         return groups[group]
+
     known = addresses.listed_addresses(control)
     if group == ALL and known:
         return [host.address for host in known]
+
     labels = {name: agent.labels for name, agent in control.store.hosts.agents().items()}
     key, _, value = group.partition("=")
     labelled = [
@@ -78,6 +84,7 @@ def _hosts(control: Control, group: str, groups: Mapping[str, Sequence[str]]) ->
         if key in (host_labels := labels.get(host.agent_name, {}))
         and value in ("", host_labels[key])
     ]
+
     if not labelled:
         near = nearest(
             group, [*groups, *{key for host_labels in labels.values() for key in host_labels}]

@@ -337,8 +337,10 @@ def check_same(control: Control, shell: Shell, host: HostAddress, facts: HostFac
             f"{host.name}:{facts.path}",
             remedy=f"flowctl host install {host.address}",
         )
+
     if facts.config.has_urls(control.settings.state, control.settings.broker):
         return
+
     there = look(shell, f"{facts.path}/{host_install.CURRENT}")
     agent = control.store.hosts.agents().get(there.agent)
     if (

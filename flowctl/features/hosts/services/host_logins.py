@@ -85,19 +85,23 @@ def run(request: PasswordRequest, files: HostFiles) -> PasswordAnswer:
     stored = {file: read_secret(file) for file in _credential_files(files)}
     urls = _with_logins([*config.all_urls, *stored.values()], request, files)
     new = {url: request.logins[passwords.login_of(url)] for url in urls}
+
     if request.step is PasswordStep.OFFER:
         for url, password in new.items():
             if files.is_used(url):
                 passwords.add(files.passwords, url, password)
+
     if request.step is PasswordStep.FINISH:
         for url, password in new.items():
             log_in(passwords.with_password(url, password))
             if files.is_used(url):
                 passwords.replace(files.passwords, url, password)
         _store(config, stored, {url: passwords.with_password(url, new[url]) for url in new}, files)
+
     is_last = request.step in (PasswordStep.FINISH, PasswordStep.FORGET)
     if is_last and files.used_logins is not None:
         passwords.keep_only(files.passwords, files.used_logins)
+
     return PasswordAnswer(agent=socket.gethostname(), is_used=bool(urls))
 
 
@@ -143,11 +147,13 @@ def _with_logins(urls: list[str], request: PasswordRequest, files: HostFiles) ->
     """
     users = {login.partition("@")[0] for login in request.logins}
     passwords_by_login: dict[str, set[str]] = {}
+
     for url in filter(passwords.password_of, urls):
         login = passwords.login_of(url)
         if login in request.logins:
             valid = passwords.password_of(passwords.renew_url(files.passwords, url))
             passwords_by_login.setdefault(login, set()).add(valid)
+
         if login.partition("@")[0] in users and login not in request.logins:
             raise Refused(
                 f"it uses {login}: another cluster, or another address of this one",
@@ -158,6 +164,7 @@ def _with_logins(urls: list[str], request: PasswordRequest, files: HostFiles) ->
                 f"its files contain different passwords for {login}",
                 remedy="correct its credential files, or run: flowctl host install HOST",
             )
+
     return [
         url
         for url in urls

@@ -88,9 +88,11 @@ class PasswordChange:
         self._control = control
         self._report = report
         self._management = management
+
         settings = control.settings
         self._file = settings.paths.passwords
         configured = {"state": settings.state, "broker": settings.broker}
+
         self._account = "" if account == passwords.user_of(settings.state) else account
         """The account of daemons whose passwords change; empty for the users of the settings."""
         self.urls = {
@@ -99,6 +101,7 @@ class PasswordChange:
             if settings.shared and (self._account or _has_password(url))
         }
         """The URLs whose passwords change, by setting; after `run`, with the new ones."""
+
         self._host_accounts: dict[str, dict[str, str]] = {}
         """For each checked host, the new password of each of its accounts."""
         self._was_interrupted = False
@@ -136,14 +139,17 @@ class PasswordChange:
                 "user and a password",
                 remedy="flowctl config view",
             )
+
         if self._account:
             self._check_account()
         if "broker" in self.urls:
             self._broker_users().tags_of(passwords.user_of(self.urls["broker"]))
+
         if not self._account and self._control.store.accounts.current() is None:
             for host in hosts:
                 names = host_accounts.existing(self._control, host.agent_name).values()
                 self._host_accounts[host.name] = {name: secrets.token_urlsafe(24) for name in names}
+
         return self._on_hosts(hosts, PasswordStep.CHECK, dict.fromkeys(self.urls, ""))
 
     def check_all_reached(self, outcomes: Sequence[HostOutcome]) -> None:
@@ -158,6 +164,7 @@ class PasswordChange:
                 "those of the servers are not changed",
                 remedy="repair the hosts and try again, or lock them out with --force",
             )
+
         reached = {outcome.agent for outcome in outcomes if outcome.done != UNUSED}
         local = self._local_daemons()
         if not reached and not local:
@@ -165,17 +172,20 @@ class PasswordChange:
                 f"no host and no daemon of `flowctl up` uses {' or '.join(self.logins)}",
                 remedy="name the hosts, or the account of their daemons with --account",
             )
+
         unreached = {name for name, host in self._daemons() if host not in reached}
         if others := sorted(unreached - local):
             raise Refused(
                 f"{first_of(others)} would not get new passwords: not on one of these hosts",
                 remedy="name all hosts, remove old agents with `flowctl agent rm`, or use --force",
             )
+
         if other := self._other_installation():
             raise Refused(
                 f"the same user also serves {other}, whose programs would be locked out",
                 remedy="give each installation separate users, or use --force",
             )
+
         # Its own copy of a SCRAM verifier would be invalid even after the old password is set
         # again.
         if "state" in self.urls and self._control.store.connections.is_pooled():
@@ -196,9 +206,11 @@ class PasswordChange:
         """
         self._control.refuse_readonly()
         outcomes = {outcome.host: outcome for outcome in checked}
+
         with self._exclusive_lock():
             self._was_interrupted = self.is_interrupted
             new = {name: self._choose(url) for name, url in self.urls.items()}
+
             # Also to hosts that failed the check: some of their processes may be able to use them.
             users = [host for host in hosts if outcomes[host.name].done != UNUSED]
             offered = self._on_hosts(users, PasswordStep.OFFER, new)
@@ -208,9 +220,11 @@ class PasswordChange:
             if not force and any(outcome.error for outcome in outcomes.values()):
                 self._withdraw()
                 return list(outcomes.values())
+
             failpoints.reach("passwords.offered")
             self._change_servers(new)
             failpoints.reach("passwords.changed")
+
             ready = [
                 host for host, outcome in zip(users, offered, strict=True) if not outcome.error
             ]
@@ -219,6 +233,7 @@ class PasswordChange:
                 outcome.host: outcome for outcome in finished if not outcomes[outcome.host].error
             }
             self._keep(new)
+
         return list(outcomes.values())
 
     def disconnect(self) -> None:
@@ -271,6 +286,7 @@ class PasswordChange:
         account = self._account or store.accounts.current_name
         bound = store.accounts.hosts()
         agents = store.fleet.agents()
+
         # These change with the owner's login, and so count as that.
         of_hosts = {
             name
@@ -281,6 +297,7 @@ class PasswordChange:
             used = {name for name, host in bound if host == agent.name} - of_hosts
             if account in used if account else not used:
                 yield f"agent {agent.name}", agent.name
+
         lease = store.scheduling.lease()
         scheduler_accounts = {
             user.name for user in store.accounts.list_accounts() if user.role is Role.SCHEDULER
@@ -340,6 +357,7 @@ class PasswordChange:
         with connect(host, partial(self._report, host.name)) as shell:
             facts = host_install.require_installed(shell, host)
             command = [f"{facts.path}/{plans.CURRENT}/bin/flowctl", "resident", "passwd"]
+
             try:
                 text = shell.run_with_secrets(command, msgspec.json.encode(request))
             except Refused as error:
@@ -349,6 +367,7 @@ class PasswordChange:
                     "its version of flowctl cannot receive new passwords",
                     remedy=f"flowctl host upgrade {host.address}",
                 ) from error
+
         answer = plans.answer(text, PasswordAnswer)
         done = CHANGED if request.step is PasswordStep.FINISH else READY
         return HostOutcome(host.name, done if answer.is_used else UNUSED, agent=answer.agent)
@@ -357,6 +376,7 @@ class PasswordChange:
         if "state" in new:
             self._change_database(new["state"])
         failpoints.reach("passwords.database")
+
         user = passwords.user_of(self.urls.get("state") or self.urls["broker"])
         try:
             if "broker" in new:
@@ -368,6 +388,7 @@ class PasswordChange:
                 f"the change is incomplete, but nothing is locked out: {error.message}",
                 remedy="run this command again",
             ) from error
+
         self.is_changed = True
         result = f"new passwords for {self.description}"
         change_log.note(self._control, "passwd", "flowctl host passwd", (f"user/{user}",), result)
@@ -434,6 +455,7 @@ def update_settings(settings: Settings, environ: Mapping[str, str]) -> Iterator[
     renew = partial(passwords.renew_url, settings.paths.passwords)
     variables = {f"FLOWCTL_{name.upper()}" for name in SERVERS}
     values = [environ.get(name, "") for name in sorted(variables)]
+
     for config in dict.fromkeys((settings.paths.config, settings.config)):
         document = toml_source.read(config).document
         values += [str(document.get(name, "")) for name in SERVERS]
@@ -443,8 +465,10 @@ def update_settings(settings: Settings, environ: Mapping[str, str]) -> Iterator[
             for url in (context.state, context.broker)
         ]
         yield from _update(config, partial(contexts.change_urls, config, renew))
+
     for file in dict.fromkeys(Path(value[1:]) for value in values if value.startswith("@")):
         yield from _update(file, partial(_change_url_file, file, renew))
+
     for name in sorted(variables):
         if renew(environ.get(name, "")) != environ.get(name, ""):
             yield (

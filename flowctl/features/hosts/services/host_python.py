@@ -41,14 +41,17 @@ def find(shell: Shell, python: str, *, is_root: bool) -> str:
     """
     if python != DEFAULT:
         return python
+
     text = shell.run(["sh", "-c", _SEARCH, "sh", _IS_USABLE, DEFAULT, *_OTHERS])
     result, *details = text.strip().splitlines()[-1].split()
     if result == "found":
         return details[0]
+
     system, release, *version = details
     is_offered = _offers_python(system, release)
     if is_offered and is_root:
         return ""
+
     least = f"{LEAST[0]}.{LEAST[1]}"
     present = f"its python3 is {version[-1]}" if version else "it has no python3"
     raise Refused(

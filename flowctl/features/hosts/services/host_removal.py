@@ -33,29 +33,36 @@ def remove(control: Control, host: HostAddress, report: Report, *, purge: bool) 
     """
     control.may_write()
     record = nightly_of(control.store.backups.records())
+
     with host_access.connect(host, report) as shell:
         facts = host_install.probe(shell, host)
         if facts.built and not facts.release:
             _delete(shell, facts, facts.built[-1], purge=purge)
             return HostOutcome(host.name, "removed")
+
         host_install.check_installed(host, facts)
         if facts.config:
             host_install.check_same(control, shell, host, facts)
+
         there = host_install.look(shell, f"{facts.path}/{plans.CURRENT}")
         if there.pid:
             _stop_agent(control, there.agent, report)
         if record and record.host == host.name:
             shell.run(["sh", "-c", backup_timer.REMOVE], timeout=LONG)
             report("warning: no host makes backups now; flowctl status shows how to choose one")
+
         _delete(shell, facts, plans.CURRENT, purge=purge)
+
     if facts.config and facts.config.scheduler:
         _warn_of_few_schedulers(control, there.agent, report)
+
     reason = ""
     try:
         if find_agent(control, there.agent):
             fleet.remove_agent(control, there.agent)
     except Refused as error:
         reason = f"{error.message}; flowctl agent rm {there.agent} removes it"
+
     return HostOutcome(host.name, "removed", agent=there.agent, message=reason)
 
 
@@ -104,6 +111,7 @@ def _stop_agent(control: Control, name: str, report: Report) -> None:
         now = control.clock.monotonic()
         if agent is None or agent.status in GONE:
             return waiting.ConditionState(True, "")
+
         sentence = f"agent {name} finishes its running calls"
         calls = running_calls.describe(control, "agent", name)
         if calls and (control.clock.now() - agent.heartbeat_at).total_seconds() < START_TIMEOUT:
@@ -111,6 +119,7 @@ def _stop_agent(control: Control, name: str, report: Report) -> None:
             sentence = (
                 f"agent {name} finishes {calls}; to interrupt: flowctl agent stop {name} --force"
             )
+
         if now >= deadline:
             report(f"agent {name} did not stop within {START_TIMEOUT:g} s and is terminated")
         return waiting.ConditionState(now >= deadline, sentence)

@@ -74,6 +74,7 @@ def describe(surveyed: SurveyedHost, config: HostConfig, package: str) -> Iterat
     facts = surveyed.facts
     if facts is None:
         yield "install python3"
+
     before = surveyed.config
     if facts is None or before is None:
         daemons = "an agent and a scheduler" if config.scheduler else "an agent"
@@ -86,6 +87,7 @@ def describe(surveyed: SurveyedHost, config: HostConfig, package: str) -> Iterat
         yield f"build {package} for its new Python"
     elif not plans.same_release(facts.release, package):
         yield f"replace {facts.release} by {package}, then its workers"
+
     if facts and surveyed.config and config.state and has_other_urls(facts, config):
         yield "try the new URLs and certificates, then give them to its daemons and workers"
     if surveyed.config and not surveyed.config.accounts:

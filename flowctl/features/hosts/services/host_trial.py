@@ -42,14 +42,17 @@ def try_config(config: HostConfig) -> Trial:
     before = host_daemons.read_config(place / host_install.CONFIG_FILE)
     has_new_urls = before is not None and _addresses(before) != _addresses(config)
     was_interrupted = (place / host_install.EARLIER_CONFIG_FILE).exists()
+
     own_files: list[Path] = []
     if host_daemons.by_systemd():
         own_files = [file for name in SERVERS for file in sorted(STORE.glob(f"flowctl-*.{name}"))]
         systemd_units.make_user()
         _share_certificates(place / host_install.CERTIFICATES)
         _become_service_user()
+
     for urls in dict.fromkeys((config.urls, *config.accounts.values())):
         _log_in(urls)
+
     return Trial(
         has_new_urls=has_new_urls,
         was_interrupted=was_interrupted,

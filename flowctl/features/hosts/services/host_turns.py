@@ -65,15 +65,18 @@ class HostLock:
         """Try to lock; return who holds the lock instead, or nothing if the command may go on."""
         session = self._session = self._shell.start(self._command)
         assert session.stdout is not None
+
         # Start-up files of the shell may print something first.
         lines = (line.decode(errors="replace").strip() for line in session.stdout)
         answer = next((line for line in lines if line.startswith(f"{_ANSWER} ")), "")
         state, _, holder = answer.removeprefix(f"{_ANSWER} ").partition(" ")
+
         if state == "locked":
             self._released = threading.Event()
             arguments = (session, self._released)
             threading.Thread(target=_keep_alive, args=arguments, daemon=True).start()
             return ""
+
         self.release()
         if state != "busy":
             self._shell.report("warning: cannot lock it; run no other `flowctl host` for it now")

@@ -84,21 +84,26 @@ class Upgrade:
         present, required = self._control.store.schema()
         if present < required:
             self._control.store.check_migratable()
+
         prepared = host_install.on_each(
             hosts, lambda host: self._prepare(host, max(present, required)), self._report
         )
         self._outcomes = {outcome.host: outcome for outcome in prepared}
         for name in self._outcomes.keys() - self._prepared.keys():
             ended(name)
+
         if present < required:
             self._migrate()
+
         ready = [self._prepared[host.name] for host in hosts if host.name in self._prepared]
         ready.sort(key=lambda prepared_host: prepared_host.has_scheduler)
         for prepared_host in ready:
             self._record(self._switch(prepared_host))
+
         for prepared_host in ready:
             self._record(self._replace_workers(prepared_host))
             ended(prepared_host.host.name)
+
         self._report_remaining()
         return [self._outcomes[host.name] for host in hosts]
 
@@ -129,6 +134,7 @@ class Upgrade:
             if outcome.done != "upgraded":
                 return outcome
             return replace(outcome, message=f"workers not replaced, because {self._failed} failed")
+
         try:
             with connect(host, self._reporter(host)) as shell:
                 pids = other_workers(shell, prepared.facts.path, prepared.release)
@@ -138,6 +144,7 @@ class Upgrade:
         except FlowError as error:
             failure = host_install.failure(host, error, self._report)
             return replace(outcome, done=failure.done, message=failure.message, error=error)
+
         if is_changed:
             return replace(outcome, done="upgraded", message="its daemons got accounts")
         if not count:
@@ -150,6 +157,7 @@ class Upgrade:
                 _CLUSTER, "the upgrade is not complete: repair, then run this command again"
             )
             return
+
         agents = self._control.store.fleet.agents()
         others = [
             agent.name
@@ -158,6 +166,7 @@ class Upgrade:
         ]
         if others:
             self._report(_CLUSTER, f"agents that still run another release: {first_of(others)}")
+
         if gone := [
             agent.name for agent in agents if agent.version == PREVIOUS and agent.status in GONE
         ]:
@@ -265,12 +274,14 @@ def await_health(control: Control, agent: Agent, before: frozenset[str]) -> Agen
             and deployment.status not in STARTED
             and deployment.requested_status is Desired.RUNNING
         ]
+
         if now.pid != agent.pid:
             sentence = f"agent {agent.name} ended and was started again"
         elif now.status not in _HEALTHY or now.heartbeat_at <= agent.heartbeat_at:
             sentence = f"agent {agent.name} sends no heartbeats"
         else:
             sentence = f"agent {agent.name} does not serve {first_of(idle)}" if idle else ""
+
         return waiting.ConditionState(not sentence, sentence, remedy="flowctl logs agentd")
 
     waiting.until(look, control.clock, timeout=host_install.START_TIMEOUT, longest=0.5)

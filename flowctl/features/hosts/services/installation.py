@@ -65,6 +65,7 @@ class Installation:
         self._requested = requested
         self._report = report
         self._api = api
+
         self._wheels = WheelSet()
         self._new_schedulers: Collection[str] = ()
         self._options: Mapping[str, RequestedOptions] = {}
@@ -74,6 +75,7 @@ class Installation:
         """Of the hosts that are finished or have failed."""
         self._obstacle = ""
         """The host because of which no workers are replaced any more."""
+
         self.surveyed: dict[str, SurveyedHost] = {}
         """The hosts that can be installed, by name."""
 
@@ -190,13 +192,16 @@ class Installation:
         self._on_each(self._pending(), partial(self._try_out, control))
         for name in self._outcomes:
             ended(name)
+
         changes = [self._changes[host.name] for host in self._pending()]
         harmless = [change.host for change in changes if not change.needs_new_workers]
         self._on_each(harmless, partial(self._carry_out, control), ended)
+
         others = [change for change in changes if change.needs_new_workers]
         for change in sorted(others, key=lambda change: change.config.scheduler):
             self._carry_out_alone(control, change)
             ended(change.host.name)
+
         self._outcomes = {
             outcome.host: outcome
             for outcome in host_records.with_schedulers(control, self.outcomes)
@@ -212,9 +217,11 @@ class Installation:
     def _try_out(self, control: Control, host: HostAddress, report: Report) -> None:
         surveyed = self.surveyed[host.name]
         config = self._config(surveyed, control.settings.state, control.settings.broker)
+
         with host_access.connect(host, report) as shell:
             facts = host_install.examine(shell, host)
             host_install.check_name(facts, fleet.agents(control))
+
             try:
                 with addresses.installing(control, self._record(host, config), is_last=False):
                     release = host_install.prepare(shell, facts, host, self._wheels)
@@ -231,6 +238,7 @@ class Installation:
                 if surveyed.config and host_survey.has_other_urls(facts, config):
                     self._obstacle = host.name
                 raise
+
         if host.name in self._halted:
             change = replace(change, needs_new_workers=False)
         self._changes[host.name] = replace(change, adds_api=host.name in self._api)

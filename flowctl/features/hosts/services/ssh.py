@@ -255,6 +255,7 @@ class Shell:
         # Start-up files of the shell may print something first.
         script = f'exec 3< "$1" && printf "\\n{_READY.decode()}\\n" && exec cat <&3'
         command = [*self._program, self._command(["sh", "-c", script, "sh", path])]
+
         with subprocess.Popen(
             command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE
         ) as process:
@@ -267,6 +268,7 @@ class Shell:
             except OSError as error:
                 raise Refused(f"cannot write {target}: {error.strerror}") from error
             complaint = process.stderr.read().decode(errors="replace")
+
         if process.returncode == _LOST:
             raise _connection_error(complaint)
         if process.returncode:
@@ -500,6 +502,7 @@ def _connect(
     """
     if not shutil.which("ssh"):
         raise _no_ssh()
+
     remote = shlex.join(["sh", "-c", f'echo; echo {_READY.decode()}; exec "$@"', "sh", *words])
     complaint: str | None = None
     for _ in poll(_PAUSES, attempts=8, jitter=0.5):
@@ -512,11 +515,13 @@ def _connect(
             # Without a terminal, jump hosts cannot prompt either.
             **process_groups.SEPARATE,
         )
+
         complaint = _await_login(connection)
         if complaint is None:
             return connection
         if not _BUSY.search(complaint) or _CAUSE.search(complaint):
             break
+
     raise explain(complaint or "", address)
 
 
@@ -570,18 +575,21 @@ def explain(stderr: str, address: str) -> FlowError:
             f"{address}: the host key differs from the one in known_hosts: it may be another host",
             remedy=f"if the key was replaced, remove {place}, and add the new one",
         )
+
     if "Host key verification failed" in stderr:
         return Denied(
             f"{address}: the host key is not in known_hosts",
             remedy=f"connect once and verify the key: {command}; in CI, add the line that "
             "ssh-keyscan prints on a trusted machine to ~/.ssh/known_hosts",
         )
+
     if "Permission denied" in stderr or "Too many authentication failures" in stderr:
         return Denied(
             f"{address} accepts none of the SSH keys",
             remedy=f"{command.replace('ssh', 'ssh-copy-id', 1)}; if your key has a passphrase: "
             "ssh-add",
         )
+
     cause = _CAUSE.search(stderr)
     last = cause[1] if cause else "".join(stderr.strip().splitlines()[-1:])
     why = last.strip() or f"no login within {CONNECT_TIMEOUT:g} s"

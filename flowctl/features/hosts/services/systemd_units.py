@@ -201,20 +201,24 @@ def install(
         texts |= texts_of(program, options if program == "agentd" else None, root=root)
     if set(programs) - {PODMAN}:
         texts[SHUTDOWN] = find_file(SHUTDOWN).read_text()
+
     folder = root / TARGET.relative_to("/")
     if enable and root == Path("/"):
         _check_systemd()
         check_reach(Path(sys.prefix), Path(sys.executable).resolve())
         if PODMAN in programs:
             subordinate_ids.check_tools()
+
     try:
         for name, text in texts.items():
             (folder / name).parent.mkdir(parents=True, exist_ok=True)
             (folder / name).write_text(text)
     except PermissionError as error:
         raise Denied(f"cannot write to {folder}", remedy="run it as root") from error
+
     if enable and root == Path("/"):
         _start(programs, restarts=restarts)
+
     return [folder / name for name in texts]
 
 
@@ -287,18 +291,22 @@ def uninstall(programs: Sequence[str], *, root: Path = Path("/")) -> list[Path]:
     if not any((folder / unit_name(program)).exists() for program in others):
         files.append(folder / SHUTDOWN)
     present = [file for file in files if file.exists()]
+
     if present and root == Path("/"):
         units = [file.name for file in present if file.parent == folder]
         _systemctl("disable", "--quiet", "--now", *units)
+
     for file in present:
         file.unlink()
         if file.parent != folder:
             with suppress(OSError):  # it contains files of the administrator
                 file.parent.rmdir()
+
     if present and root == Path("/"):
         _systemctl("daemon-reload")
         if folder / unit_name(PODMAN) in present:
             _restart_agent()
+
     return present
 
 
@@ -317,6 +325,7 @@ def _unit(name: str) -> Unit:
             check=False,
         )
         shown = dict(line.split("=", 1) for line in completed.stdout.splitlines() if "=" in line)
+
     return Unit(
         name=name,
         installed=(TARGET / name).exists(),

@@ -50,13 +50,16 @@ def own() -> Wheel:
         raise Refused("this flowctl is not installed", remedy=distribution.REINSTALL)
     if mismatch := distribution.version_mismatch():  # its files may need other dependencies
         raise Refused(mismatch, remedy=distribution.REINSTALL_BOTH)
+
     root = Path(flowctl.__file__).parents[1]
     data = f"{_escape_name(installed)}-{flowctl.__version__}.data/data/share/flowctl/systemd"
     files = {name: text for package in _OWN for name, text in _tree(root, package)}
+
     names = [systemd_units.SHUTDOWN]
     for program in systemd_units.SERVICES:
         names += systemd_units.files_of(program).values()
     files |= {f"{data}/{name}": systemd_units.find_file(name).read_bytes() for name in names}
+
     return _pack(installed, flowctl.__version__, files)
 
 

@@ -45,11 +45,13 @@ def replace_workers(
     ]
     if not old:
         return 0
+
     broken = {
         (deployment.network, deployment.name)
         for deployment in fleet.deployments(agent=agent)
         if deployment.status is DeploymentStatus.ERROR
     }
+
     report(f"replacing {plural(len(old), 'worker')}")
     control.store.upgrades.supersede(old)
     waiting.until(
@@ -70,21 +72,25 @@ def _progress(
     if status in GONE:
         sentence = f"agent {agent} is {status}"
         return waiting.ConditionState(False, sentence, "flowctl logs agentd", ERROR_GRACE)
+
     workers = {(worker.network, worker.deployment): worker for worker in fleet.workers()}
     deployments = {
         (served.network, served.name): served for served in fleet.deployments(agent=agent)
     }
+
     pending = []
     for before in old:
         key = before.network, before.deployment
         deployment = deployments.get(key)
         if deployment is None or _is_replaced(before, workers.get(key), deployment, key in broken):
             continue
+
         if reason := _obstacle(before, workers.get(key), deployment):
             name = address_of(deployment.network, deployment.processor)
             sentence = f"{name} has no new worker: {reason}"
             return waiting.ConditionState(False, sentence, f"flowctl why {name}", ERROR_GRACE)
         pending.append(workers.get(key, before))
+
     return waiting.ConditionState(not pending, _sentence(control, pending))
 
 

@@ -84,6 +84,7 @@ def _read(control: Control, address: str, minutes: float) -> list[stats.Titled]:
     else:
         known = ", ".join(sorted({*CHARTS, "page"} - {"cluster"}))
         raise InvalidInput(f'the kind "{prefix}" has no charts', remedy=f"use one of {known}")
+
     by_pin = chart_pages.read(control, network, pins, minutes)
     return [stats.pinned(pin, network, chart) for pin, chart in by_pin.items()]
 

@@ -41,6 +41,7 @@ def show_status(ctx: typer.Context, management: Management = "") -> None:
     with session.control() as control:
         refuse_unknown(control)
         summary = status.read(control, management=management_address(management))
+
         if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
             emit_styled(_page(session, control, summary))
         else:
@@ -51,6 +52,7 @@ def show_status(ctx: typer.Context, management: Management = "") -> None:
                 for processor in summary.processors
             ]
             show_object("status", document, session.flags, names)
+
     if summary.problems:
         raise typer.Exit(exit_codes.UNHEALTHY)
 
@@ -60,6 +62,7 @@ def _page(session: Session, control: Control, summary: Status) -> str:
     leader = f"{summary.leader.holder} is leader" if summary.leader else "no leader"
     delayed = f", {summary.delayed:,} delayed" if summary.delayed else ""
     failed = f"more than {summary.failed:,}" if summary.has_more_failed else f"{summary.failed:,}"
+
     lines = [
         f"scheduler  {leader}",
         f"agents     {_agents(control, summary)}",
@@ -71,11 +74,13 @@ def _page(session: Session, control: Control, summary: Status) -> str:
         lines.append(f"servers    {harmless(working)}")
     if backup := summary.backup:
         lines.append(f"backup     {age(backup.good_at, now)} ago, {harmless(backup.place)}")
+
     waits = sorted(summary.waits, key=lambda wait: -wait.count)
     texts = [harmless(wait.sentence(now)) for wait in waits[:_MOST_WAITS]]
     if more := waits[_MOST_WAITS:]:
         texts.append(f"{sum(wait.count for wait in more):,} more: flowctl ls waits")
     lines += [f"{'' if number else 'waits':<11}{text}" for number, text in enumerate(texts)]
+
     parts = ["\n".join(lines) + "\n"]
     parts.append(grid(fleet_views.agents(summary.agents, now), session.flags))
     processors = wording.table(control, flow_views.processors(summary.processors, now))

@@ -81,6 +81,7 @@ class AlertMonitor:
         self._snapshots = snapshots
         self._adaptors = adaptors
         self._term = term
+
         self._since: Mapping[Key, float] = {}
         self._histories: dict[QueueName, DepthHistory] = {}
         self._blocked_since: float | None = None
@@ -88,12 +89,14 @@ class AlertMonitor:
         self._unknown_certificates: set[str] = set()
         self._certificates_read_at = -inf
         self._began = inf
+
         self._stalls = StallMeter(control)
         self._failed_runs = FailedRunMeter(control)
         self._failures = task_failures.FailureMeter()
         self._members = MemberMeter(control)
         self._stranded = StrandedMeter(control)
         self._reminders = Reminders()
+
         self._without_work: tuple[object, Readings] = None, {}
         """The last inputs and results of `_read_flows`, if no call ran or waited."""
 
@@ -103,6 +106,7 @@ class AlertMonitor:
         active = {_key(alert): alert for alert in self._control.store.alerts.list()}
         moment = self._control.clock.monotonic()
         snapshot = self._snapshots.current()
+
         tasks = self._failures.read(self._control)
         failures = checks.recent_failures(self._control, tasks)
         report = self._control.store.scheduling.extensions()
@@ -118,23 +122,29 @@ class AlertMonitor:
             described |= self._stranded.read(
                 snapshot, has_management=self._members.has_listed_nodes
             )
+
         readings, stalls = self._read_flows(snapshot, failures, rules, active, now)
         readings |= self._readings(snapshot, now, moment)
         readings |= self._expiries(active.values(), now, moment)
         readings |= {subject: value for subject, (value, _) in described.items()}
         self._began = min(self._began, moment)
         readings |= _continued(rules, active.values(), readings, moment - self._began)
+
         verdict = judge(rules.values(), readings, frozenset(active), self._since, moment)
         self._since = verdict.since
+
         texts = self._texts(snapshot, failures, now) if active or verdict.raised else {}
         texts = {**texts, **stalls, **{subject: text for subject, (_, text) in described.items()}}
         new = [_alert(rules[key[0]], key, value, now, texts) for key, value in verdict.raised]
         cleared = [active.pop(key) for key in verdict.cleared]
+
         if new or cleared:
             self._control.store.alerts.change(new, cleared, term=self._term)
             for alert in new:
                 log.warning("alert %s: %s", alert.rule, alert.sentence)
+
         self._update(rules, list(active.values()), readings, texts, now)
+
         # Last, so that the monitor also notices a leader that cannot evaluate the alerts.
         if _can_work(snapshot):
             self._adaptors.call_watchdogs()
@@ -197,6 +207,7 @@ class AlertMonitor:
             BLOCKED: snapshot.blocked,
             **queue_findings(snapshot),
         }
+
         for processor in snapshot.fleet.processors:
             if fault := socket_state.main_obstacle(processor, among=socket_state.FAULTS):
                 by_subject["processor", processor.network, processor.name, "running"] = (
@@ -204,12 +215,15 @@ class AlertMonitor:
                 )
         for failure, _ in failures:
             by_subject["processor", failure.network, failure.processor, "failures"] = failure
+
         for agent in snapshot.fleet.agents:
             silence = findings.silent_agent(agent)
             by_subject["agent", "", agent.name, "silent"] = silence
+
         for name, certificate in self._certificates.items():
             expiry = findings.certificate(name, certificate.expires_at, now)
             by_subject["certificate", "", name, "expires"] = expiry
+
         return {
             **{subject: finding.text for subject, finding in by_subject.items() if finding},
             **{
@@ -260,6 +274,7 @@ class AlertMonitor:
 
     def _queues(self, model: CachedFlows, depths: Mapping[QueueName, Depth]) -> Readings:
         now = self._control.clock.monotonic()
+
         # More runs that wait for a person or an event do not mean that workers fall behind.
         holding = {
             (processor.network, processor.name)
@@ -270,11 +285,13 @@ class AlertMonitor:
             name: replace(depth, held=0) if model.consumers.get(name) in holding else depth
             for name, depth in depths.items()
         }
+
         histories = {
             name: self._histories.get(name, DepthHistory()).add(depth.waiting, now)
             for name, depth in depths.items()
         }
         self._histories = histories
+
         return dict(
             pair for spec in model.queues for pair in queue_readings(spec, depths, histories, now)
         )
@@ -290,16 +307,19 @@ class AlertMonitor:
             if (processor := by_key.get((socket.network, socket.processor)))
             if socket_state.should_run(processor, socket.name)
         ]
+
         fires = self._control.store.scheduling.last_fires() if due else {}
         late = {
             socket.queue: seconds_overdue(socket, fires.get(socket.queue), now) for socket in due
         }
+
         # A socket has one reading for all its schedules: that of the one that is due longest.
         schedules = self._control.store.schedules
         for stored in schedules.due_keyed(now, _MOST_OVERDUE, with_payload=False):
             if stored.check_at and stored.socket not in model.held:
                 seconds = (now - stored.check_at).total_seconds()
                 late[stored.socket] = max(late.get(stored.socket) or 0.0, seconds)
+
         return {("schedule", *split_queue(queue), "late"): late[queue] for queue in late}
 
 
@@ -349,10 +369,12 @@ def queue_readings(
     depth = depths.get(name)
     # The metric `ready` includes held calls, which wait in the database for a limit.
     ready = float(depth.waiting) if depth else None
+
     if is_dead(name):
         yield ("queue", network, name, "dead"), ready
         return
     yield ("queue", network, name, "ready"), ready
+
     growing = full = None
     if depth and (history := histories.get(name)):
         growing = 0.0 if history.growing_since is None else now - history.growing_since
@@ -360,6 +382,7 @@ def queue_readings(
         growth = history.growth if depth.ready else 0.0
         seconds = seconds_until_full(depth.ready, growth, spec.max_length)
         full = inf if seconds is None else seconds
+
     yield ("queue", network, name, "growing"), growing
     if spec.max_length:
         yield ("queue", network, name, "full_in"), full
@@ -370,12 +393,14 @@ def queue_findings(seen: Snapshot) -> dict[Subject, Finding | None]:
     processors = {
         (processor.network, processor.name): processor for processor in seen.fleet.processors
     }
+
     by_subject: dict[Subject, Finding | None] = {}
     for queue, owner in seen.model.owners.items():
         depth = seen.depths.get(queue)
         network = network_of(queue)
         if not (depth and depth.waiting and owner in processors):
             continue
+
         if queue in seen.model.consumers:
             obstacle = socket_state.main_obstacle(processors[owner], seen.model.targets[queue])
             cause = obstacle.finding if obstacle else None
@@ -383,6 +408,7 @@ def queue_findings(seen: Snapshot) -> dict[Subject, Finding | None]:
         else:
             letters = findings.dead_letters(queue, owner[1], depth.total)
             by_subject["queue", network, queue, "dead"] = letters
+
     return by_subject
 
 
@@ -450,9 +476,11 @@ def extension_readings(
         for kind, names in (report.installed or {}).items()
         for name in names
     }
+
     for fault in report.faults:
         finding = extension_findings.scheduler_fault(fault, fault.processors)
         by_subject["extension", "", f"{fault.kind}.{fault.name}", "faulty"] = finding
+
     for agent in agents:
         if agent.status is not AgentStatus.RUNNING:
             continue
@@ -462,6 +490,7 @@ def extension_readings(
                 extension_findings.host_fault(agent.name, extension) if extension.fault else None
             )
             by_subject["agent", "", agent.name, "unhealthy"] = extension_findings.unhealthy(agent)
+
     return {
         subject: (1.0, problem.text) if problem else (0.0, "")
         for subject, problem in by_subject.items()

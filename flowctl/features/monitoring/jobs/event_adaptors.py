@@ -70,9 +70,11 @@ class Adaptor:
         self._url = bare
         self.place = place
         """Its stored name or its URL without secrets, by which logs, alerts and users name it."""
+
         self._full_url = url
         self._name = derived_id("adaptor", url)
         self._filter = EventFilter(channels=tuple(filter(None, channels.split(","))))
+
         self._deliver: Deliver | None = None
         self._thread: threading.Thread | None = None
         self._failures = 0
@@ -222,15 +224,18 @@ class AlertAdaptor(Adaptor):
         name = channel.identity
         options = channel.options
         channel.catch_up()
+
         # IDs of changes: those up to `sent` have arrived, and those up to `sending` may have.
         sent, sending = alerts.position(name) or alerts.add_channel(name, term=term)
         if self._delivered > sent:
             sent = sending = self._delivered
             alerts.advance(name, sent, sending, term=term)
+
         is_repeated = sending > sent
         changes = alerts.changes(name, sent, MOST_CHANGES)
         if changes and not is_repeated and self._control.clock.monotonic() < self._due:
             return
+
         end = sending if is_repeated or not changes else changes[-1].id
         group = [change for change in changes if change.id <= end and channel.accepts(change.alert)]
         if group:
@@ -239,9 +244,11 @@ class AlertAdaptor(Adaptor):
             self._delivered = end
             self._sent_at = self._control.clock.monotonic()
             reach("scheduler.alerted")
+
         if len(changes) < MOST_CHANGES:  # otherwise the rest of a storm follows at once
             now = self._control.clock.monotonic()
             self._due = max(now + options.wait, self._sent_at + options.every)
+
         if end > sent:
             alerts.advance(name, end, end, term=term)
 

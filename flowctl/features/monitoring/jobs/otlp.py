@@ -88,14 +88,17 @@ def span_of(document: Mapping[str, Any]) -> Span | None:
     call = document["name"]
     run = document["run"]
     attempt = document["attempt"]
+
     trace_id, parent, is_sampled = trace_of(run, document.get("traceparent", ""))
     if not is_sampled:
         return None
+
     if document["parent"]:
         parent = span_id(document["parent"])
     # The last attempt gets the span ID of the call, which its children name as their parent.
     is_repeated = document["status"] == CallStatus.RETRYING
     ended = _nanoseconds(document["at"])
+
     span: Span = {
         "traceId": trace_id,
         "spanId": span_id(derived_id(call, str(attempt)) if is_repeated else call),
@@ -116,6 +119,7 @@ def span_of(document: Mapping[str, Any]) -> Span | None:
             }
         ),
     }
+
     if document["status"] != CallStatus.FINISHED:
         span["status"] = {"code": _ERROR, "message": document["error"]}
     return span
@@ -139,9 +143,11 @@ def _request_body(spans: Sequence[tuple[Mapping[str, Any], Span]]) -> dict[str, 
     groups: dict[tuple[str, str], list[Span]] = {}
     for document, span in spans:
         groups.setdefault((document["network"], document["processor"]), []).append(span)
+
     common = dict(_pairs(environ.get("OTEL_RESOURCE_ATTRIBUTES", "")))
     if name := environ.get("OTEL_SERVICE_NAME"):
         common["service.name"] = name
+
     resources = []
     for (network, processor), group in groups.items():
         service = {"service.namespace": network, "service.name": processor} | common
@@ -151,6 +157,7 @@ def _request_body(spans: Sequence[tuple[Mapping[str, Any], Span]]) -> dict[str, 
                 "scopeSpans": [{"scope": {"name": "flowctl"}, "spans": group}],
             }
         )
+
     return {"resourceSpans": resources}
 
 

@@ -76,12 +76,14 @@ class SendLearner:
         self._has_run = True
         if self._sends.is_empty() and self._catches.is_empty():
             return []
+
         by_place: dict[Place, Socket] = {
             (socket.network, socket.name): socket for socket in sockets
         }
         counts = self._sends.store(now, by_place) + self._catches.store(now, by_place)
         if is_first:  # it has counted the whole time without a leader
             return []
+
         return [
             Sample(
                 at=now,
@@ -100,15 +102,18 @@ class SendLearner:
         sent = new + self._unresolved
         if unknown := {parent for parent, _ in sent} - senders.keys():
             senders |= self._control.store.learned_sends.senders(unknown)
+
         self._sent = Counter()
         self._senders = {}
         self._unresolved = Counter({call: new[call] for call in new if call[0] not in senders})
+
         for (parent, place), calls in sent.items():
             if parent in self._parts:
                 for part, values in self._parts[parent].items():
                     self._sends.noted[part, place] += values
             elif parent in senders:
                 self._sends.noted[senders[parent], place] += calls
+
         for chord in list(self._parts)[:-_MOST_CHORDS]:
             del self._parts[chord]
 

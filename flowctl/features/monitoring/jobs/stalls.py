@@ -98,6 +98,7 @@ class StallMeter:
         moment = self._control.clock.monotonic()
         before = self._looks if moment - self._measured_at < _LONGEST_GAP else {}
         stalled = _stalled_for(active, now)
+
         looks = {}
         stalls = {}
         for work in self._due_work(snapshot):
@@ -108,6 +109,7 @@ class StallMeter:
                 still = moment - looks[key].moved_at
             if stall := self._find_stall(replace(work, still=still), now):
                 stalls[key] = stall
+
         self._looks = looks
         self._measured_at = moment
         return stalls
@@ -136,14 +138,17 @@ class StallMeter:
         """Yield the work of the processors that have some, and should do it."""
         workers = _reporting_workers(snapshot)
         depths = _depths(snapshot)
+
         for processor in snapshot.fleet.processors:
             key = _key(processor)
             has_calls = bool(long_calls(workers[key]))
             if not (has_calls or depths[key]) or socket_state.is_held(processor):
                 continue
+
             faults = socket_state.find_obstacles(processor, among=socket_state.FAULTS)
             if faults and not processor.running_concurrency and not has_calls:
                 continue  # its state is the problem, and has another alert
+
             has_held = any(depth.held for depth in depths[key])
             held = self._held_calls(snapshot, key) if has_held else Counter()
             yield DueWork(

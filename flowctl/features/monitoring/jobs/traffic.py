@@ -46,9 +46,11 @@ class TrafficMeter:
         for attempt in attempts:
             if attempt.finished < self._first:
                 continue
+
             traffic = self._inputs[network, attempt.socket, attempt.plug, attempt.version]
             traffic.attempts += is_judged(attempt)
             traffic.failed_attempts += has_failed(attempt)
+
             if attempt.status in OUTCOMES:
                 traffic.taken += 1
                 is_handled = attempt.is_caught or attempt.is_expected
@@ -76,16 +78,19 @@ class TrafficMeter:
         self._lengths = lengths
         if since is None or (seconds := (now - since).total_seconds()) <= 0:
             return []
+
         empty = partial(Traffic, round(seconds, 3))
         by_object: dict[tuple[str, str], Traffic] = defaultdict(empty)
         grown = [
             (name, Traffic(growth=lengths[name] - before[name])) for name in lengths.keys() & before
         ]
+
         by_version = self._version_samples(now, empty)
         for queue, traffic in [*self._of_queues(since, now, model), *grown]:
             if traffic.taken or traffic.growth or traffic.attempts:
                 by_object["queue", queue].add(traffic)
                 by_object["network", network_of(QueueName(queue))].add(traffic)
+
         return [
             Sample(
                 at=now,
@@ -105,6 +110,7 @@ class TrafficMeter:
             if version and traffic.taken:
                 processor = address_of(network, processor_of(SocketName(socket)))
                 versions[processor, version].add(traffic)
+
         return [
             Sample(
                 at=now,
@@ -125,10 +131,12 @@ class TrafficMeter:
             rates = self._control.store.traffic.rates
             for network, socket, plug, number in rates.count_joined(since - _COMMIT, now - _COMMIT):
                 self._inputs[network, socket, plug, 0].taken += number
+
         inputs = self._inputs
         self._inputs = defaultdict(Traffic)
         if not inputs:
             return []
+
         plugs = {(plug.network, plug.name): plug.queue for plug in model.plugs}
         sockets: dict[tuple[str, str], str] = {
             (socket.network, socket.name): socket.queue for socket in model.sockets

@@ -44,9 +44,11 @@ class MetricsHandler:
         if token.role is not Role.METRICS:
             # Any network of the token will do: this checks only its role.
             check(token, Right.READ, next(iter(token.networks), ""))
+
         control = self._session.control.limit_to(token)
         control = replace(control, settings=replace(control.settings, network=""))
         now = control.clock.monotonic
+
         with within(_READ_TIMEOUT), self._lock:
             known = {
                 networks: (at, text)

@@ -124,14 +124,17 @@ def find_limit(stages: Sequence[ProcessorLoad], flows: Sequence[PlugRate]) -> Li
     ]
     if stuck:
         return _stuck_limit(max(stuck, key=lambda stage: stage.depth))
+
     offered = offered_rates(stages, flows)
     loads = {stage.name: _load(stage, offered[stage.name]) for stage in stages}
     rated = [stage for stage in stages if is_rated(stage)]
     free = [stage for stage in stages if stage.concurrency and stage not in rated]
     pressed = [stage for stage in free if _is_full(stage, loads[stage.name])]
+
     limited = max(stages, key=_limited_backlog, default=None)
     if limited and _limited_backlog(limited) > max((stage.depth for stage in pressed), default=0):
         return _partition_limit(limited)
+
     if not pressed:
         if rated:
             return _rate_limit(max(rated, key=lambda stage: stage.depth))
@@ -139,6 +142,7 @@ def find_limit(stages: Sequence[ProcessorLoad], flows: Sequence[PlugRate]) -> Li
         pressed = [stage for stage in free if stage.in_turn > max(stage.concurrency, stage.done)]
         if (idle := _idle_limit(stages)) or not pressed:
             return idle
+
     worst = max(pressed, key=lambda stage: loads[stage.name] / stage.concurrency)
     return _load_limit(worst, offered[worst.name], loads[worst.name])
 
@@ -202,9 +206,11 @@ def _load_limit(stage: ProcessorLoad, offered: float, load: float) -> Limit:
     able = f"{rate(stage.concurrency / seconds)}/s" if seconds else "an unknown rate"
     capacity = plural(stage.concurrency, "concurrent call" if stage.is_shared else "executor")
     busy = f"{100 * (stage.utilisation or 0.0):.0f}% of {capacity}"
+
     needed = max(stage.concurrency, math.ceil(load / SPARE))
     gets = f"gets {rate(offered)}/s" if offered >= _NOTHING else "gets nothing new"
     reason = f"{busy} busy, {gets}, can do {able}{stage.backlog_text}"
+
     return Limit(
         processor=stage.name,
         reason=reason,

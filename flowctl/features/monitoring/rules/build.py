@@ -120,6 +120,7 @@ def build(
     edges = [_edge(plug, grain) for plug in topology.plugs]
     edges += send_edges(topology, grain)
     loops = _inner_rows(topology, edges, grain)
+
     if grain is VertexKind.SOCKET:
         groups = {processor.name: processor.spec.group for processor in topology.processors}
         vertices = [
@@ -147,6 +148,7 @@ def build(
             )
             for processor in topology.processors
         ]
+
     straight = [edge for edge in edges if edge.source != edge.target]
     known = {vertex.name for vertex in vertices}
     called = _call_edges(calls, grain, known)
@@ -154,6 +156,7 @@ def build(
     # Other networks, and in a draft sockets that another user deleted.
     others = dict.fromkeys(end for end in ends if end not in known)
     vertices += [Vertex(name=name, processor=name) for name in others]
+
     return Graph(name=topology.network.name, vertices=tuple(vertices), edges=(*straight, *called))
 
 
@@ -177,17 +180,20 @@ def _inner_rows(topology: Topology, edges: list[Edge], grain: VertexKind) -> dic
     for plug, edge in zip(topology.plugs, edges, strict=False):
         if edge.source == edge.target:
             rows.setdefault(edge.source, []).append(f"{_loop(plug)}{_delay(plug)}")
+
     types = {processor.name: processor.spec.type for processor in topology.processors}
     for socket in topology.sockets:
         card = socket.name if grain is VertexKind.SOCKET else socket.processor
         rows.setdefault(card, []).extend(_join(socket.spec.join))
         rows[card] += _holds(types.get(socket.processor), socket.spec, card == socket.name)
+
     for edge in edges:
         if edge.sends and edge.source == edge.target:
             send_rows = [_send_row(*pair, grain) for pair in edge.sends]
             if len(send_rows) > _MOST_SENDS or max(map(len, send_rows)) > _WIDEST_SEND:
                 send_rows = [f"{plural(len(send_rows), 'send')} within"]
             rows.setdefault(edge.source, []).extend(send_rows)
+
     return rows
 
 
@@ -209,6 +215,7 @@ def send_edges(topology: Topology, grain: VertexKind) -> list[Edge]:
     for one, two in filter({s.name for s in topology.sockets}.issuperset, learned):
         ends = (one, two) if grain is VertexKind.SOCKET else (_card(one), _card(two))
         pairs_by_ends.setdefault(ends, []).append((one, two))
+
     with_values = set(topology.sends)
     edges = []
     for (source, target), pairs in pairs_by_ends.items():
@@ -224,6 +231,7 @@ def send_edges(topology: Topology, grain: VertexKind) -> list[Edge]:
                 title="catch" if is_catch else title,
             )
         )
+
     return edges
 
 
@@ -254,10 +262,12 @@ def _edge(plug: Plug, grain: VertexKind) -> Edge:
     if grain is VertexKind.PROCESSOR:
         source = _card(plug.spec.source)
         target = _card(plug.spec.target)
+
     shown = _way(plug) if grain is VertexKind.SOCKET else _loop(plug).replace(" ", "")
     if plug.spec.name:
         shown = plug.spec.name
     shown = f"{_delay(plug)} {shown}".strip()  # first, since the end of a title may be cut
+
     return Edge(
         title=shown,
         name=plug.name,

@@ -75,15 +75,18 @@ def outdated_workers(
     """Yield for each network the workers whose release is older than that of their agent."""
     versions = {agent.name: agent.version for agent in agents if agent.status not in GONE}
     installed = {host.agent_name for host in hosts}
+
     outdated: dict[str, list[Worker]] = defaultdict(list)
     for worker in workers:
         if is_older(worker.release, versions.get(worker.agent, "")):
             outdated[worker.network].append(worker)
+
     for network, network_workers in outdated.items():
         releases = ", ".join(sorted({worker.release for worker in network_workers}))
         names = first_of([worker.name for worker in network_workers])
         count = plural(len(network_workers), "worker")
         text = f"{count} with an older release ({releases}) than the agent: {names}"
+
         remedy = f"flowctl restart app {network}"
         if all(worker.agent in installed for worker in network_workers):
             remedy = "flowctl host upgrade @all"

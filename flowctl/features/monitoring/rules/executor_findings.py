@@ -28,6 +28,7 @@ def of_executors(processor: Processor, workers: Sequence[Worker]) -> Iterator[Fi
         if worker.call_report
         if (worker.network, worker.processor) == (processor.network, processor.name)
     ]
+
     if repeats := sum(report.memory_repeats for report in reports):
         text = (
             f"{processor.address}: `memory` has killed and repeated {plural(repeats, 'call')} "
@@ -35,6 +36,7 @@ def of_executors(processor: Processor, workers: Sequence[Worker]) -> Iterator[Fi
         )
         remedy = "set `replace_after: {memory: SIZE}` below `memory`, or raise `memory`"
         yield about(processor, text, remedy, Severity.WARNING)
+
     if peak := max((report.first_call_bytes for report in reports), default=0):
         yield _of_early_replacements(processor, peak)
     if forks := [report.forks for report in reports if report.forks]:
@@ -58,11 +60,13 @@ def _of_forks(processor: Processor, reports: Sequence[ForkReport]) -> Finding:
             "connections and files, and lose threads"
         )
         return about(processor, text, _CELERY_REMEDY)
+
     if obstacles := max(report.obstacles for report in reports):
         text = (
             f"{processor.address}: executors are not forked, because the import leaves {obstacles}"
         )
         return about(processor, text, _CELERY_REMEDY if processor.spec.source.celery else _REMEDY)
+
     memory = size(sum(report.saved_bytes for report in reports))
     seconds = duration(sum(report.saved_seconds for report in reports))
     text = (

@@ -30,6 +30,7 @@ def fold_copies(topology: Topology) -> Topology:
     }
     if not users:
         return topology
+
     declared = {
         plug_name(plug): plug for processor in topology.processors for plug in processor.spec.wiring
     }
@@ -42,6 +43,7 @@ def fold_copies(topology: Topology) -> Topology:
             plugs.append(plug)
         elif source != target:
             plugs.append(structs.replace(plug, spec=_declared_plug(plug, declared, users)))
+
     return structs.replace(
         topology,
         processors=tuple(
@@ -105,6 +107,7 @@ def totals(topology: Topology, measured: Mapping[str, ProcessorLive]) -> dict[st
         )
         if not parts:
             continue
+
         busy = [part.utilisation for part in parts if part.utilisation is not None]
         whole = ProcessorLive(
             desired=sum(part.desired for part in parts),
@@ -115,4 +118,5 @@ def totals(topology: Topology, measured: Mapping[str, ProcessorLive]) -> dict[st
             lock=measured[user.name].lock,
         )
         by_user[user.name] = with_sum(whole, parts)
+
     return by_user

@@ -50,16 +50,19 @@ def assign(
     other_members = list(members)
     other_schedulers = [scheduler for scheduler in schedulers if scheduler.is_running]
     by_agent = {host.agent_name: host for host in installed}
+
     listed = []
     for row in rows:
         host = by_agent.get(row.name)
         names = {row.name, row.hostname, host.bare if host else row.name}
         if row.hostname == here:
             names |= _LOOPBACK
+
         own_members = [member for member in members if any(map(member.is_on, names))]
         own_schedulers = [scheduler for scheduler in schedulers if scheduler.host in names]
         other_members = [member for member in other_members if member not in own_members]
         other_schedulers = [other for other in other_schedulers if other not in own_schedulers]
+
         roles = {member.service: _role(member, members) for member in own_members}
         running = [scheduler for scheduler in own_schedulers if scheduler.is_running]
         makes_backups = nightly and host and host.name == nightly.host
@@ -72,6 +75,7 @@ def assign(
                 backup=nightly if makes_backups else None,
             )
         )
+
     elsewhere = [f"{member.title} ({_role(member, members)})" for member in other_members]
     elsewhere += [f"scheduler on {other.host} ({other.role})" for other in other_schedulers]
     return HostListing(listed, elsewhere)

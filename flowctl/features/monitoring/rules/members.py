@@ -93,6 +93,7 @@ def of_broker(responses: Mapping[str, bool], nodes: Sequence[BrokerNode]) -> lis
     reported = [_of_node(node) for node in nodes]
     if len(members) == len(reported) == 1:
         return [replace(members[0], disk_free=reported[0].disk_free)]
+
     unmatched_faults = 0
     for index, member in enumerate(members):
         matches = [node for node in reported if node.is_on(member.hostname)]
@@ -102,9 +103,11 @@ def of_broker(responses: Mapping[str, bool], nodes: Sequence[BrokerNode]) -> lis
             members[index] = replace(member, fault=fault, disk_free=matches[0].disk_free)
         elif member.fault:
             unmatched_faults += 1
+
     # A URL may name the nodes differently, as by their addresses. Each fault is reported once.
     if sum(bool(node.fault) for node in reported) <= unmatched_faults:
         reported = [node for node in reported if not node.fault]
+
     return members + reported
 
 

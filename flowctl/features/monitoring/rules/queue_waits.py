@@ -69,16 +69,19 @@ def _cause(chain: Sequence[QueueWait], consumer_of: ConsumerOf, now: datetime) -
     consumer = consumer_of(wait.queue)
     if consumer is None or seconds < BLOCKING:
         return ""
+
     if obstacle := _obstacle(consumer, seconds):
         return obstacle
     if seconds < BLOCKING + longest_pause(consumer.processor):
         return ""
+
     queues = [link.queue for link in chain]
     for further in _blocking_waits(consumer):
         if further.queue in queues:
             return _deadlock(queues[queues.index(further.queue) :])
         if cause := _cause([*chain, further], consumer_of, now):
             return f"{consumer.socket} waits for queue {further.queue}: {cause}"
+
     return ""
 
 

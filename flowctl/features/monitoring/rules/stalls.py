@@ -88,18 +88,22 @@ def find_stall(work: DueWork, longest: Longest, now: datetime) -> Stall | None:
     calls = long_calls(work.workers) or work.recorded
     title = f"{processor.address} is stalled"
     blocked = work.waiting + work.limited if work.still >= BLOCKING else 0
+
     for call in calls:
         seconds = (now - call.since).total_seconds()
         if seconds < BLOCKING:
             break
+
         usual = longest(call)
         timeout = _timeout(processor, call)
         if seconds >= _allowed(usual, timeout, blocks=blocked > 0):
             notes = [f"{blocked:,} waiting"] if blocked else []
             notes.append(f"its limit is {duration(timeout)}" if timeout else _usual_text(usual))
             return Stall(seconds, f"{title} ({', '.join(notes)}): {describe(call, now)}")
+
     if calls or not work.waiting or work.still < NO_CALL + longest_pause(processor):
         return None
+
     text = (
         f"{title}: none of {plural(work.waiting, 'waiting call')} has ended for "
         f"{duration(work.still)}"

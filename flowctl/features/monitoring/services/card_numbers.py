@@ -102,6 +102,7 @@ def _with_held_sockets(overlay: Overlay, topology: Topology) -> Overlay:
     for name, numbers in overlay.sockets.items():
         if numbers.paused_sockets:
             sockets[name] = structs.replace(numbers, paused_sockets=0)
+
     for processor in topology.processors:
         for name, obstacle in socket_state.held_sockets(processor).items():
             sockets[name] = structs.replace(
@@ -112,6 +113,7 @@ def _with_held_sockets(overlay: Overlay, topology: Topology) -> Overlay:
                 utilisation=None,
                 limiting="",
             )
+
     return structs.replace(overlay, sockets=sockets)
 
 
@@ -126,16 +128,19 @@ def _read_stored(control: Control, topology: Topology) -> _Stored:
     network = topology.network
     now = control.clock.now()
     began = control.clock.monotonic()
+
     queues = [socket.queue for socket in topology.sockets]
     queues += [plug.queue for plug in with_queue(topology.plugs)]
     depths = flow_graphs.earlier_depths(control, network.name)
     history = _history(control, queues, now)
+
     delaying = [plug.queue for plug in with_queue(topology.plugs) if plug.spec.delay]
     timers = stored_calls.count_delayed(control, delaying)
     by_field = [socket.queue for socket in topology.sockets if socket.spec.join.field]
     joins = control.store.traffic.joins.incomplete(network.name, now - BRIEF_JOIN, without=by_field)
     socket_waits = waits.of_sockets(control, topology.sockets, topology.plugs)
     silent = [silent_agent(agent) for agent in fleet.observed_agents(control)]
+
     keep = min(max(STEP, _REST * (control.clock.monotonic() - began)), _LONGEST_REST)
     return _Stored(
         network=(network.name, network.revision),
@@ -187,6 +192,7 @@ def _overlay(
         for name, numbers in known.processors.items()
     }
     _mark_silent_and_stalled(processors, meter, stored)
+
     inbound = group_by(topology.plugs, lambda plug: plug.spec.target)
     sockets: dict[str, ProcessorLive] = {
         socket.name: _socket(
@@ -199,6 +205,7 @@ def _overlay(
         )
         for socket in topology.sockets
     }
+
     for name, processor_sockets in group_by(
         topology.sockets, lambda socket: socket.processor
     ).items():
@@ -211,6 +218,7 @@ def _overlay(
         processors[name] = with_sum(
             processors[name], [sockets[socket.name] for socket in processor_sockets]
         )
+
     return Overlay(
         plugs=_plugs(topology, known.plugs, stored)
         | send_rates.of_edges(topology, stored.sent, reading),
@@ -262,6 +270,7 @@ def _plugs(
                 delay=plug.spec.delay.text,
                 delayed=stored.timers.get(plug.queue, 0),
             )
+
         # A value that waits in a join has left its queue, although its call has not ended.
         if (
             stored.incomplete.get(queue_of(plug.network, SocketName(plug.spec.target)))
@@ -269,6 +278,7 @@ def _plugs(
         ):
             passed = stored.history[plug.queue][-1]
             plugs[plug.name] = structs.replace(plugs[plug.name], out_rate=passed)
+
     return plugs
 
 
@@ -297,6 +307,7 @@ def _socket(
     if not socket.spec.join.field:
         by_reason.pop(JOIN, None)  # such joins count as `incomplete`
     held = [_recounted(wait, meter) for wait in by_reason.values()]
+
     return structs.replace(
         task,
         history=tuple(map(sum, zip(*histories, strict=True))),

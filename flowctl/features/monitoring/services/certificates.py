@@ -56,8 +56,10 @@ def survey(settings: Settings) -> tuple[list[Certificate], set[str]]:
         results += chain.from_iterable(map(_of_database, nodes_of(settings.state)))
     if settings.broker.startswith("amqps:"):
         results += chain.from_iterable(map(_of_broker, nodes_of(settings.broker)))
+
     certificates = [result for result in results if isinstance(result, Certificate)]
     unknown = {result.name for result in results if isinstance(result, _Unreachable)}
+
     # Of several nodes, the certificate that expires first.
     first = {
         certificate.name: certificate
@@ -76,6 +78,7 @@ def _of_database(url: str) -> Iterator[Certificate | _Unreachable]:
     key = options.get("sslkey")
     if client_certificate:
         yield from _of_file("database", client_certificate)
+
     host = options.get("host", unquote(parts.hostname or ""))
     mode = options.get("sslmode", "")
     is_verified = mode in _VERIFIED or (mode == "require" and "sslrootcert" in options)

@@ -114,6 +114,7 @@ def observe(
     processors = health.with_live_status(control, network, workers)
     database = obstacles.database(control) if may_write else None
     rows, broker = _read_queues(control, network, processors) if with_broker else (None, None)
+
     return Observation(
         control=control,
         network=network,
@@ -255,11 +256,13 @@ def _progress(observation: Observation) -> Iterator[Finding]:
     for alert in alerts.list_stalls(observation.control, observation.network):
         named.add(call_id := stalls.named_call(alert.sentence))
         yield findings.stalled(alert, call_id)
+
     agents = {agent.name for agent in observation.agents if agent.status in stalls.REPORTING}
     workers = group_by(
         (worker for worker in observation.workers if worker.agent in agents),
         lambda worker: (worker.network, worker.processor),
     )
+
     now = observation.control.clock.now()
     for processor in observation.processors:
         own = workers.get((processor.network, processor.name), ())
@@ -319,6 +322,7 @@ def _joins(observation: Observation) -> Iterator[Finding]:
         for socket in processor.spec.sockets
         if socket.join.field or socket.join.timeout
     ]
+
     explained: dict[str, IncompleteJoins] = {}
     # `runs` selects joins whose run has `failed` or `ended`, and at last any (""). A later cause is
     # reported for a socket only if it covers more joins, or older ones.
@@ -353,6 +357,7 @@ def refused_deliveries(control: Control, network: str) -> list[Finding]:
     events = control.store.events.list(
         "socket", network=network, action=REFUSED, since=now - _RECENT_REFUSAL, newest=True
     )
+
     return distinct(
         Finding(
             "webhooks",
@@ -394,10 +399,12 @@ def _schedules(observation: Observation) -> Iterator[Finding]:
             yield from _held_schedule(
                 observation.control, stored.socket, stored.fire_name, stored.name
             )
+
     skips = [event for event in events if f"catchup: {Catchup.ONCE}" in event.note]
     if not skips:
         return
     yield from keyed_schedule_checks.missed(observation.control, skips)
+
     for socket in store.flows.sockets(observation.network):
         if not (socket.spec.schedule and socket.spec.schedule.cron):
             continue
@@ -553,6 +560,7 @@ def _transactions(observation: Observation) -> Iterator[Finding]:
         )
         remedy = "the scheduler does that when it runs; or: flowctl db migrate"
         yield Finding("transactions", Severity.NOTICE, text, remedy)
+
     since = observation.control.store.events.first_held_at()
     seconds = (observation.control.clock.now() - since).total_seconds() if since else 0.0
     if seconds >= _LONG_TRANSACTION:

@@ -71,6 +71,7 @@ class ClusterMetrics(Collector):
         yield from _processors(processors, control.store.fleet.workers())
         yield from _queues(control, processors)
         yield from _waits(control)
+
         yield _gauge(
             "alert_active",
             "Active alerts of flowctl",
@@ -80,6 +81,7 @@ class ClusterMetrics(Collector):
                 for alert in control.store.alerts.list()
             ),
         )
+
         leader = fleet.leader(control)
         # The rest of the name changes with each process
         names = [leader.holder.partition("#")[0]] if leader else []
@@ -90,6 +92,7 @@ class ClusterMetrics(Collector):
             ("scheduler",),
             (((name,), 1) for name in names),
         )
+
         yield from _agents(fleet.observed_agents(control))
 
 
@@ -124,8 +127,10 @@ def _all_calls(processors: Sequence[Processor], totals: Totals) -> Iterator[Metr
                 (processor.network, socket_name(processor.name, socket.name)), Counter()
             )
             tasks.append(_Counted((*place, socket.name), track, task_totals))
+
     yield from _calls("flowctl", _PROCESSOR, wholes)
     yield from _calls("flowctl_task", _TASK, tasks)
+
     text = "Attempts that failed, whether they were the last, repeated or caught"
     attempts = CounterMetricFamily("flowctl_task_failed_attempts", text, labels=_TASK)
     for task in tasks:
@@ -143,6 +148,7 @@ def _calls(prefix: str, labels: Sequence[str], counted: Iterable[_Counted]) -> I
     durations = HistogramMetricFamily(
         f"{prefix}_call_duration_seconds", "Duration of calls that ended", labels=labels
     )
+
     for place, track, totals in counted:
         outcomes = _RECORDED[track]
         for outcome in outcomes:
@@ -151,10 +157,12 @@ def _calls(prefix: str, labels: Sequence[str], counted: Iterable[_Counted]) -> I
             if totals[rare_outcome]:  # most tasks have neither, and each series costs memory
                 ended.add_metric((*place, rare_outcome), totals[rare_outcome])
         retries.add_metric(place, totals[CallStatus.RETRYING])
+
         if outcomes == OUTCOMES:
             counts = accumulate(totals[name] for name in RANGES)
             buckets = list(zip(RANGES, counts, strict=True))
             durations.add_metric(place, buckets, totals[MICROSECONDS] / 1e6)
+
     yield from (ended, retries, durations)
 
 
@@ -164,6 +172,7 @@ def _processors(processors: Sequence[Processor], workers: Iterable[Worker]) -> I
     for worker in workers:
         busy[worker.network, worker.processor] += worker.busy
         memory[worker.network, worker.processor] += worker.memory
+
     figures: tuple[tuple[str, str, Callable[[Processor], float]], ...] = (
         ("desired_concurrency", "Calls that are to run at the same time", target_concurrency),
         (
@@ -183,6 +192,7 @@ def _processors(processors: Sequence[Processor], workers: Iterable[Worker]) -> I
         ),
         ("failing", "Whether it cannot start", lambda processor: int(bool(processor.error))),
     )
+
     for name, text, read in figures:
         rows = ((_network_and_name(processor), read(processor)) for processor in processors)
         yield _gauge(f"processor_{name}", text, _PROCESSOR, rows)
@@ -199,24 +209,29 @@ def _queues(control: Control, processors: Sequence[Processor]) -> Iterator[Metri
     except BrokerUnavailable:
         depths = None
     yield _gauge("broker_up", "Whether the broker answers", (), [((), int(depths is not None))])
+
     known = [
         ((row.network, row.reader, row.name), depths[row.name], row.role == "dead")
         for row in rows
         if depths and row.name in depths
     ]
+
     live = [(values, depth) for values, depth, is_dead in known if not is_dead]
     waiting = ((values, depth.ready) for values, depth in live)
     yield _gauge("queue_messages", "Messages that wait in a queue", _QUEUE, waiting)
     delayed = ((values, depth.delayed) for values, depth in live)
     text = "Messages that wait for a delay or a retry"
     yield _gauge("queue_delayed_messages", text, _QUEUE, delayed)
+
     # RabbitMQ reports only the deliveries to the process that asks
     if control.settings.broker.startswith("embedded:"):
         unacked = ((values, depth.unacked) for values, depth in live)
         text = "Messages that a worker has received and not acknowledged yet"
         yield _gauge("queue_unacknowledged_messages", text, _QUEUE, unacked)
+
     letters = ((values, depth.ready) for values, depth, is_dead in known if is_dead)
     yield _gauge("queue_dead_letters", "Messages of failed calls", _QUEUE, letters)
+
     task_messages, task_letters = _task_depths(rows, depths or {})
     text = "Messages that wait in the queues of a task"
     yield _gauge("task_messages", text, _TASK, task_messages.items())
@@ -262,9 +277,11 @@ def _waits(control: Control) -> Iterator[Metric]:
         ((wait.network, processor_of(wait.socket), wait.socket, wait.reason), wait)
         for wait in waits.of_sockets(control, flows.sockets(), flows.plugs(), groups=0)
     ]
+
     labels = (*_PROCESSOR, "socket", "reason")
     text = "Calls that are held, delayed or in a join"
     yield _gauge("waiting_calls", text, labels, ((values, wait.count) for values, wait in labelled))
+
     ages = (
         (values, (now - wait.oldest_at).total_seconds())
         for values, wait in labelled
@@ -285,6 +302,7 @@ def _agents(agents: Sequence[Agent]) -> Iterator[Metric]:
             if agent.status is not AgentStatus.STOPPED
         ),
     )
+
     figures: tuple[tuple[str, str, Callable[[Agent], float]], ...] = (
         ("slots", "Executors that the agent can run at the same time", lambda agent: agent.slots),
         ("cpu_usage_ratio", "Usage of all cores", lambda agent: agent.resources.cpu_percent / 100),
@@ -306,6 +324,7 @@ def _agents(agents: Sequence[Agent]) -> Iterator[Metric]:
             lambda agent: agent.resources.disk_free,
         ),
     )
+
     for name, text, read in figures:
         yield _gauge(
             f"agent_{name}", text, _AGENT, (((agent.name,), read(agent)) for agent in alive)

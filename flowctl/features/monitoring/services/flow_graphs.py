@@ -265,11 +265,13 @@ class FlowMeter:
         stages = [self._stage(processor) for processor in self.topology.processors]
         limit = find_limit(stages, self._flows(plugs))
         limit = self._with_cause(limit) if limit else None
+
         processors = {
             stage.name: self._processor(processor, stage, limit)
             for processor, stage in zip(self.topology.processors, stages, strict=True)
         }
         processors |= totals(self.topology, processors)
+
         tasks: dict[str, ProcessorLive] = {
             socket.name: self._task(socket, processors[socket.processor], limit)
             for socket in self.topology.sockets
@@ -278,6 +280,7 @@ class FlowMeter:
         sockets: dict[str, PlugLive] = {
             socket.name: self._socket(socket) for socket in self.topology.sockets
         }
+
         return Reading(overlay, limit, self.depths is not None, sockets)
 
     def _plug(self, plug: Plug) -> PlugLive:
@@ -299,6 +302,7 @@ class FlowMeter:
         taken = counts.unacked
         # Calls that have started since the last sample are no backlog.
         growth = change if counts.waiting else min(0.0, change)
+
         return PlugLive(
             depth=depth,
             in_rate=None if leaving is None else rates.arrival_rate(leaving, change),
@@ -411,6 +415,7 @@ class FlowMeter:
         direct = sum(self._change(socket.queue) for socket in entries)
         queues = [*(socket.queue for socket in entries), *(plug.queue for plug in carried)]
         in_turn = sum(self.held[socket.name, HoldReason.FAIR] for socket in entries)
+
         return ProcessorLoad(
             name=name,
             concurrency=processor.running_concurrency,
@@ -475,6 +480,7 @@ class FlowMeter:
     ) -> ProcessorLive:
         obstacle = socket_state.main_obstacle(processor, among=socket_state.BLOCKS)
         hold = socket_state.main_obstacle(processor, among=socket_state.BESIDE_STATUS)
+
         numbers = ProcessorLive(
             desired=target_concurrency(processor),
             running=processor.running_concurrency,
@@ -527,17 +533,20 @@ class FlowMeter:
         sockets = [socket.name for socket in self._entries.get(limit.processor, ())]
         if len(sockets) < 2:
             return structs.replace(limit, socket="".join(sockets))
+
         if limit.is_limited:
             worst = max(sockets, key=lambda name: self.held[name, HoldReason.LIMIT])
             calls = plural(self.held[worst, HoldReason.LIMIT], "call")
             reason = f"the limit of {card_name(self.topology, worst)} holds {calls}"
             return structs.replace(limit, socket=worst, reason=reason)
+
         is_busy = self._spent[limit.processor] and not (limit.stuck or limit.rated or limit.idle)
         work: Mapping[str, float] = self._spent if is_busy else self._queued
         worst = max(sockets, key=lambda name: work[name])
         others = [work[name] for name in sockets if name != worst]
         if work[worst] <= max(_DOMINANT * (work[worst] + sum(others)), *others):
             return limit
+
         cause = "takes the most time" if is_busy else "has the most messages"
         reason = f"{limit.reason}; {card_name(self.topology, worst)} {cause}"
         return structs.replace(limit, socket=worst, reason=reason)

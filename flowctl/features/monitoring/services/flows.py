@@ -59,16 +59,19 @@ def with_queues(
     processors = store.flows.processors(network)
     plugs = store.flows.plugs(network)
     workers = store.fleet.workers(network=network)
+
     rows = []
     for record in locks.with_locks(control, store.flows.networks()):
         if network not in ("", record.name):
             continue
+
         network_processors = [
             processor for processor in processors if processor.network == record.name
         ]
         states = [check_desired(processor) for processor in network_processors]
         reasons = [state.sentence for state in states if not state.done]
         own_queues = by_network.get(record.name, [])
+
         rows.append(
             NetworkRow(
                 name=record.name,
@@ -90,6 +93,7 @@ def with_queues(
                 lock=record.lock,
             )
         )
+
     return rows
 
 

@@ -45,6 +45,7 @@ def _rows(control: Control) -> list[HostRow]:
     given = reserved.used_slots(control)
     agents = fleet.observed_agents(control)
     unreserved = reserved.unreserved_offers(control, agents)
+
     return [
         HostRow(
             agent=agent,

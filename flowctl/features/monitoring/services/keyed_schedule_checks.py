@@ -35,6 +35,7 @@ def stranded(control: Control, network: str) -> Iterator[Finding]:
     sockets = control.store.flows.sockets(network) if queues else []
     present = {socket.queue for socket in sockets}
     networks = {socket.network for socket in sockets}
+
     for queue in queues:
         if queue not in present and network_of(queue) in networks:
             count = control.store.schedules.count(ScheduleFilter(socket=queue))
@@ -56,6 +57,7 @@ def not_fired(control: Control, processors: Sequence[Processor]) -> Iterator[Fin
         for name in (socket_name(processor.name, socket.name) for socket in processor.spec.sockets)
         if socket_state.should_run(processor, name)
     }
+
     schedules = control.store.schedules
     for queue in sorted(served.intersection(schedules.held_sockets())):
         yield Finding(
@@ -66,6 +68,7 @@ def not_fired(control: Control, processors: Sequence[Processor]) -> Iterator[Fin
             " and restart it",
             network=network_of(queue),
         )
+
     now = control.clock.now()
     for stored in schedules.due_keyed(now - _OVERDUE_AFTER, 1, with_payload=False):
         if stored.check_at and stored.socket in served:
@@ -84,9 +87,11 @@ def missed(control: Control, events: Sequence[Event]) -> Iterator[Finding]:
     by_socket = defaultdict[tuple[str, str], list[Event]](list)
     for event in events:
         by_socket[event.network, event.object.partition(":")[0]].append(event)
+
     for (network, socket), of_socket in by_socket.items():
         if not (newest := list(islice(_with_schedules(control, of_socket), 2))):
             continue
+
         last, stored = newest[0]
         others = "; so have others" if len(newest) > 1 else ""
         backfill = f"flowctl schedule backfill {shlex.quote(stored.address)} --from TIME"

@@ -147,27 +147,32 @@ def charts(
     samples = _read(control, kind, name, earliest, cache or SampleCache())
     if not samples:
         return {}
+
     interval = next((s.traffic.seconds for s in reversed(samples) if s.traffic), _INTERVAL)
     last = samples[-1].at.timestamp()
     # The time after the last sample is not measured yet; it would look like a fall to zero.
     end = last if now.timestamp() - last < 2 * interval else now.timestamp()
     begin = min(max(end - minutes * 60, samples[0].at.timestamp()), end - interval)
     steps = Steps(begin, end, min(points, round((end - begin) / interval)))
+
     shown = {chart: _SERIES[chart] for chart in CHARTS[kind] if not only or chart in only}
     needed = {metric for _, metrics in shown.values() for metric in metrics.values()}
     if kind == "version":
         values = _of_version(samples, steps)
     else:
         values = _measure([s for s in samples if s.metric != BY_VERSION], steps, interval, needed)
+
     if "versions" in shown:
         values |= (rates := _version_rates(samples, steps))
         shown["versions"] = Unit.PER_SECOND, {name: name for name in rates}
         if not (rates or only):
             del shown["versions"]
+
     if end > last and (lease := fleet.last_lease(control)) and lease.expires_at <= now:
         # Without a scheduler, a missing sample does not mean that nothing happened.
         known = max(0, round(steps.place(last)))
         values = {key: (*row[:known], *[None] * len(row[known:])) for key, row in values.items()}
+
     since, until = (datetime.fromtimestamp(at, now.tzinfo) for at in (begin, end))
     releases = control.store.journal.release_marks(_network_of(kind, name, samples), since)
     chart_of = partial(Chart, begin=since, end=until, releases=releases)
@@ -226,15 +231,18 @@ def _read(
     read = partial(cache.read, control)
     if kind in ("agent", "worker"):
         return read(kind, [name], _LEVELS, since)
+
     if kind in ("network", "cluster"):
         names = [name] if kind == "network" else [n.name for n in control.store.flows.networks()]
         return read("network", names, (*_LEVELS[:3], "ready", "dead", "traffic"), since)
+
     if kind == "version":
         number, ran_by = resolve_version(control, name)
         version_samples = read(
             "processor", [address_of(*place) for place in ran_by], [BY_VERSION], since
         )
         return [sample for sample in version_samples if sample.value == number]
+
     processor_samples = []
     metrics = ["ready", "held", "traffic"]
     if kind == "processor":
@@ -251,6 +259,7 @@ def _read(
     else:
         names = _queues_of(control, kind, name)
         metrics = [*metrics, "in", "out"]
+
     return sorted(
         processor_samples + read("queue", names, metrics, since), key=lambda sample: sample.at
     )
@@ -294,6 +303,7 @@ def _measure(
             # Half an interval earlier, so that it belongs to the step with the nearest end.
             at = sample.at.timestamp() - interval / 2
             timed[metric or sample.metric, sample.object].append(TimedValue(at, sample.value))
+
     parts: dict[str, list[Values]] = defaultdict(list)
     for (metric, _), values in timed.items():
         total = "ready" if metric == "held" else metric  # held calls wait, too
@@ -303,6 +313,7 @@ def _measure(
     }
     if len(parts["duration"]) > 1:  # means cannot be added
         del by_metric["duration"]
+
     by_metric |= _rates(samples, steps, by_metric, [name for name in _COUNTS if name in needed])
     return by_metric | (_durations(samples, steps) if "duration" in needed else {})
 
@@ -332,6 +343,7 @@ def _rates(
                 row = sums[step]
                 for index, count in enumerate(counts):
                     row[index] += count * share
+
     idle = [None if depth is None else 0.0 for depth in levels.get("ready", [None] * steps.number)]
     rates: dict[str, Values] = {}
     for index, name in enumerate(names):
@@ -342,6 +354,7 @@ def _rates(
             else (idle[step] if former[step] is None else former[step])
             for step in range(steps.number)
         )
+
     return rates
 
 

@@ -29,6 +29,7 @@ def read(control: Control, network: str = "") -> Overview:
     numbers = queue_rates.measure(control, observation.network)
     filled = [row for row in observation.queues or () if row.waiting or row.delayed]
     queues = queue_rates.with_awaited(control, queue_rates.with_rates(filled, numbers), network)
+
     return Overview(
         at=control.clock.now(),
         leader=observation.leader,

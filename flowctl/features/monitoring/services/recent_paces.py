@@ -32,14 +32,18 @@ def read(control: Control, topology: Topology, now: datetime, span: timedelta) -
     rates = control.store.traffic.rates
     network = topology.network.name
     since = now - span
+
     cut = rates.start_of_newest(network, since, MOST_READ)
     if cut is None:
         return rates.pace(network, since, batched=batched_sockets(topology))
+
     if sampled := list(_from_samples(control, topology, now, span)):
         return sampled
+
     newest = rates.pace(network, since, received_since=cut, batched=batched_sockets(topology))
     if cut <= since:
         return newest
+
     factor = span / max(now - cut, _SHORTEST)
     return [
         structs.replace(
@@ -63,15 +67,18 @@ def _from_samples(
     }
     for plug in with_queue(topology.plugs):
         inputs[plug.queue] = (SocketName(plug.spec.target), plug.name)
+
     samples = control.store.scheduling.samples_of("queue", [*inputs], ["traffic"], now - 2 * span)
     end = _sampled_until(samples, now)
     for sample in samples:
         if not (sample.traffic and sample.traffic.seconds and sample.at > end - span):
             continue
+
         length = timedelta(seconds=sample.traffic.seconds)
         start = max(sample.at - length, end - span)
         share = (sample.at - start) / length
         socket, plug_name = inputs[sample.object]
+
         for status, calls, seconds in _by_status(sample.traffic):
             if part := round(calls * share):
                 yield InputRate(

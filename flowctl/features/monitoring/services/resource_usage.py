@@ -35,6 +35,7 @@ def _load_of(
         queue for queue in queues if queue.in_rate is not None and queue.out_rate is not None
     ]
     has_unknown_length = any(queue.ready is None for queue in queues)
+
     return ProcessorLoad(
         processor=processor,
         busy=sum(worker.busy for worker in workers),

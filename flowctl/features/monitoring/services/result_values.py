@@ -45,6 +45,7 @@ def charts(
         only = NO_SOCKET
     else:
         return {}
+
     end = control.clock.now()
     by_key: dict[str, dict[str, list[TimedValue]]] = {}
     for at, verb, called, value in _values(
@@ -56,6 +57,7 @@ def charts(
                     f"{verb} by {short_name_of(SocketName(called))}", []
                 )
                 series.append(TimedValue(at.timestamp(), number))
+
     unmarked = (_chart(key, by_key[key], end, points) for key in sorted(by_key)[:_CHARTS])
     return {
         chart.name: replace(

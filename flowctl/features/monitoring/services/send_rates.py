@@ -46,6 +46,7 @@ def read(control: Control, topology: Topology, now: datetime) -> Shares:
         for plug in with_queue(topology.plugs)
         if plug.spec.target in ends
     }
+
     sent = Counter[tuple[str, str]]()
     calls = Counter[str]()
     direct_calls = Counter[str]()
@@ -60,6 +61,7 @@ def read(control: Control, topology: Topology, now: datetime) -> Shares:
             calls[socket] += int(sample.value)
             if sample.object in direct:
                 direct_calls[socket] += int(sample.value)
+
     return {
         (source, target): Share(
             count / calls[source] if calls[source] else 0.0,

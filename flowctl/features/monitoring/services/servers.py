@@ -188,6 +188,7 @@ def _survey_postgres(
     if len(readers) < 2:
         own = [Member(service=POSTGRES, host=host) for host in readers]
         return [*own, *members.of_replicas(replication.replicas())]
+
     primary = replication.state()
     answers = {
         host: probes.start(partial(_read_server, host, read), if_late=_silent(host))
@@ -199,11 +200,13 @@ def _survey_postgres(
         for service, port in _FAILOVER_PORTS.items()
         if with_failover and primary.is_installed
     }
+
     listed = members.of_postgres(primary, _results(answers))
     if not any(member.role == STANDBY or member.fault or member.unchecked for member in listed):
         listed += members.of_replicas(replication.replicas())  # the hosts are poolers or proxies
     for service, responses in failover.items():
         listed += members.of_ports(service, _results(responses))
+
     return [replace(member, is_installed=primary.is_installed) for member in listed]
 
 
@@ -289,6 +292,7 @@ def _responds(hostname: str, port: int, timeout: float, with_handshake: bool) ->
         return True  # it has refused a client without a certificate
     except (OSError, UnicodeError):
         return False
+
     return True
 
 

@@ -56,11 +56,13 @@ def read(control: Control, network: str = "") -> Failures:
     records = control.store.traffic.recent_failures
     failed = {(row.network, row.socket): row for row in records.failed(network, since)}
     retrying = {(row.network, row.socket): row for row in records.retrying(network)}
+
     newest = {task: row.last for task, row in (retrying | failed).items()}
     calls = {call.id: call for call in control.store.traffic.calls.find([*newest.values()])}
     failures = {task: TaskFailures(last=calls.get(id_)) for task, id_ in newest.items()}
     for task, row in failed.items():
         failures[task] = replace(failures[task], calls=row.calls, runs=row.runs)
+
     is_cut = sum(row.calls for row in failed.values()) >= recent_failures.MOST_READ
     for name in {name for name, _ in retrying} | _with_failed_attempts(control, network, since):
         for task, traffic, track in _attempts(control, name, since):
@@ -71,6 +73,7 @@ def read(control: Control, network: str = "") -> Failures:
                 known = _with_sampled_calls(control, task, known, traffic.failed)
             if traffic.failed_attempts or waiting:
                 failures[task] = _with_attempts(control, task, known, traffic, track)
+
     return dict(sorted(failures.items()))
 
 
@@ -104,12 +107,15 @@ def _attempts(
         for processor in flows.processors(network)
         if processor.spec.type not in SOURCELESS
     }
+
     sockets = flows.sockets(network)
     readers: dict[str, str] = {socket.queue: socket.name for socket in sockets}
     readers |= {plug.queue: plug.spec.target for plug in with_queue(flows.plugs(network))}
+
     traffic: dict[str, Traffic] = defaultdict(Traffic)
     for sample in control.store.scheduling.samples_of("queue", [*readers], ["traffic"], since):
         traffic[readers[sample.object]].add(sample.traffic or Traffic())
+
     for name in (socket.name for socket in sockets):
         if processor_of(name) in tracks:
             yield (network, name), traffic[name], tracks[processor_of(name)]

@@ -68,10 +68,12 @@ def upstream_tree(control: Control, kind: str, address: str) -> list[TreeItem]:
         noun = object_names.words(control, address).network
         remedy = f"flowctl tree {noun}/{address}"
         raise InvalidInput(f"nothing uses {with_article(noun)}", remedy=remedy)
+
     if kind == "plug":
         plug = plugs.find(control, address)
         tree = _network_tree(control, plug.network)
         return [tree.upstream_plug(tree.plugs[plug.name], set())]
+
     place = _position_of(control, kind, address)
     tree = _network_tree(control, place.network)
     if place.socket:
@@ -102,6 +104,7 @@ def _position_of(control: Control, kind: str, address: str) -> _TreePosition:
         plug = plugs.find(control, address)
         network, target = resolve_target(plug.network, plug.spec)
         return _TreePosition(network, processor_of(target), target)
+
     if kind == "queue":
         address = _owner(control, queues.find(control, address))
     elif kind != "socket":
@@ -156,10 +159,12 @@ def _of_host(control: Control, kind: str, name: str) -> list[TreeItem]:
     if kind == "node":
         node = fleet.node(control, name)
         named = [agent for agent in hosts.agents.values() if agent.node == node.name]
+
     all_workers = [worker for workers in hosts.workers.values() for worker in workers]
     served = flow_graphs.group_by(all_workers, lambda worker: worker.agent)
     known = {worker.network for agent in named for worker in served.get(agent.name, ())}
     trees = {network: _network_tree(control, network) for network in known}
+
     return [
         _agent(
             agent,
@@ -233,9 +238,11 @@ class _NetworkTree:
         desired, running = (
             sum(int(child.document[key]) for child in below) for key in ("cpus", "running_cpus")
         )
+
         held = [plug.depth for plug in self.reading.overlay.plugs.values()]
         held += [socket.depth for socket in self.reading.sockets.values()]
         depth = None if None in held else sum(number or 0 for number in held)
+
         lock = self.topology.network.lock
         return TreeItem(
             kind="network",
@@ -269,15 +276,18 @@ class _NetworkTree:
             document["lock"] = processor.lock
         if numbers.utilisation is not None:
             document["busy"] = 100 * numbers.utilisation
+
         limits = f"limits the flow: {numbers.limiting}" if numbers.limiting else ""
         failed = f"{numbers.failures} failed recently" if numbers.failures else ""
         note = processor.error or limits or failed or numbers.lock or processor.spec.description
+
         if below is None:
             served = self.hosts.workers.get((self.network, processor.name), ())
             below = (
                 *(self.socket(socket) for socket in self._entries.get(processor.name, ())),
                 *(self.worker(worker) for worker in served),
             )
+
         concurrency = f"{processor.running_concurrency}/{processor.spec.concurrency}"
         return TreeItem(
             "processor", processor.name, self.network, "", concurrency, note, document, below
@@ -304,6 +314,7 @@ class _NetworkTree:
             f"argument {plug.spec.argument}" if plug.spec.argument else "",
             _forecast(live),
         )
+
         return TreeItem(
             kind="plug",
             name=plug.name,
@@ -323,11 +334,13 @@ class _NetworkTree:
             below = (self.processor(serves, ()),)
         elif not serving and agent is not None:
             below = (_agent(agent),)
+
         ready = worker.executors
         if serves is not None:
             deployed = self.hosts.deployed.get((worker.network, worker.deployment), 0)
             ready = ready_concurrency(ready, serves.spec, deployed)
         share = 100 * worker.busy / ready if ready else 0.0
+
         return TreeItem(
             kind="worker",
             name=worker.name,

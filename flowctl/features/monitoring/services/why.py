@@ -46,6 +46,7 @@ def why(control: Control, address: str) -> tuple[Processor, list[Finding]]:
     if task := find_task(control, address):
         address = address_of(task.network, task.processor)
     recorded = _find_processor(control, address)
+
     observation = checks.observe(control, recorded.network)
     numbers = (
         queue_rates.measure(control, observation.network) if observation.queues is not None else ()
@@ -53,12 +54,14 @@ def why(control: Control, address: str) -> tuple[Processor, list[Finding]]:
     general = [*checks.run(observation), *queue_rates.bottlenecks(numbers)]
     if task:
         general = [finding for finding in general if not _is_of_other_task(finding, task)]
+
     all_processors = locks.with_locks(control, observation.processors)
     processor = next(
         (candidate for candidate in all_processors if candidate.id == recorded.id), recorded
     )
     if not processor.spec.network:
         return processor, _explain(observation, general, processor, task.name if task else "")
+
     explained = [finding for finding in general if finding.kind == "network"]
     for copy in copies_of(all_processors, processor):
         copy_findings = _explain(observation, general, copy)
@@ -91,10 +94,12 @@ def _explain(
     control = observation.control
     of_processor = [finding for finding in general if finding.processor == processor.name]
     stall = [finding for finding in of_processor if finding.check == findings.PROGRESS]
+
     requests = socket_state.find_obstacles(processor, among=socket_state.REQUESTS)
     requests += socket_state.held_sockets(processor).values()
     causes = list(_causes(observation, general, processor))
     can_scale = not any(cause.check in _DAEMON_CHECKS for cause in causes)
+
     explained = [
         *(request.finding for request in requests),
         *causes,
@@ -106,11 +111,13 @@ def _explain(
         *_waiting_reasons(observation, processor, can_scale=can_scale),
         *of_processor,
     ]
+
     if not any(finding.kind == "call" for finding in explained):
         explained += _earlier_failures(control, processor, socket)
     if all(finding.severity is Severity.OK for finding in explained):
         text = f"{progress(processor).sentence}, as requested"
         explained.insert(0, findings.about(processor, text, severity=Severity.OK))
+
     return checks.distinct([*explained, *_lock(control, processor)])
 
 
@@ -122,6 +129,7 @@ def _causes(
     If it is not in its desired state, or lacks an agent, those of all daemons are included.
     """
     yield from observation.servers
+
     faults = socket_state.find_obstacles(processor, among=socket_state.FAULTS)
     deployments = fleet.deployments(observation.control, processor.network, processor.name)
     agents = {deployment.agent for deployment in deployments}
@@ -129,11 +137,13 @@ def _causes(
         finding.check == "agents" and finding.is_failure and finding.name in ("", *agents)
         for finding in general
     )
+
     for finding in general:
         is_own = finding.kind == "agent" and finding.name in agents
         is_of_host = (finding.check, finding.kind) == (EXTENSIONS, "agent")
         if is_own or ((faults or lacks_agent) and (is_of_host or finding.check in _DAEMON_CHECKS)):
             yield finding
+
     yield from extensions.find_problems(observation.control, observation.leader, [processor])
     yield from (fault.finding for fault in faults)
 
@@ -209,15 +219,18 @@ def _waiting_reasons(
         for row in observation.queues or ()
         if row.role in ("socket", "plug") and row.reader == name
     ]
+
     for row in rows:
         if row.delayed:
             text = f"{plural(row.delayed, 'message')} in {row.name} delayed, or before a retry"
             yield findings.about_queue(row.name, name, text, f"flowctl queue peek {row.name}")
+
     for wait in waits.list_waits(observation.control, processor.network, name):
         if wait.oldest_at:  # not only timers
             text = wait.sentence(observation.control.clock.now())
             remedy = f"flowctl show wait {wait.name}"
             yield findings.about(processor, text, remedy, severity=Severity.NOTICE)
+
     busy = sum(
         worker.busy for worker in fleet.workers(observation.control, processor.network, name)
     )
@@ -226,6 +239,7 @@ def _waiting_reasons(
     if rows:
         for delay in socket_state.find_obstacles(processor, among=socket_state.DELAYS):
             yield delay.finding
+
     scale_up = f"flowctl scale {name}=+{processor.spec.calls_per_executor}"
     for row in rows:
         count = (row.waiting or 0) if are_running else row.due

@@ -102,12 +102,14 @@ def problems(overview: Overview, retry_key: str) -> Iterator[Item]:
     """
     if not overview.findings:
         yield Item(line(("✓ No problems found.", Tone.GOOD)))
+
     for finding in sorted(overview.findings, key=lambda finding: not finding.is_failure)[:MOST]:
         mark, tone = ("✗ ", Tone.BAD) if finding.is_failure else ("▲ ", Tone.WARN)
         text = printable(one_line((finding.text + finding.details).partition("\n")[0], _LONGEST))
         advice = [Span(f"; {printable(finding.remedy)}", Tone.DIM)] if finding.remedy else []
         if retry_key and finding.check == DEAD_LETTERS:
             advice = [Span("; ", Tone.DIM), Span(retry_key, Tone.KEY), Span(" retries them")]
+
         yield Item(
             line((mark + text, tone), *advice),
             finding.kind,
@@ -125,6 +127,7 @@ def _document(overview: Overview, finding: Finding) -> dict[str, object]:
         for agent in overview.agents:
             if agent.name == finding.name:
                 return {"requested_status": str(agent.requested_status)}
+
     if finding.kind == "processor":
         for processor in overview.processors:
             if (processor.network, processor.name) == (finding.network, finding.name):
@@ -132,6 +135,7 @@ def _document(overview: Overview, finding: Finding) -> dict[str, object]:
                     "cpus": processor.spec.concurrency,
                     "requested_status": str(processor.requested_status),
                 }
+
     if finding.kind == "call":
         return {"status": "failed"}
     queues = overview.queues if finding.kind == "queue" else ()
@@ -170,6 +174,7 @@ def networks(overview: Overview, width: int) -> list[Item]:
         )
         for row in network_rows[:MOST]
     ]
+
     return [
         Item(text, "network", row.name, document={"dead": row.dead})
         for text, row in zip(_aligned(rows, width, (3, 2, 4)), network_rows, strict=False)
@@ -194,10 +199,12 @@ def _queue(queue: QueueRates) -> tuple[Span, ...]:
         tone = Tone.WARN
     else:
         tone = Tone.WAITING
+
     noun = queue.role if queue.role in ("dead", "left") else "waiting"
     rates = outlook = ""
     if not is_dead and queue.in_rate is not None and queue.out_rate is not None:
         rates = f"{count(round(queue.in_rate, 1))}/s in, {count(round(queue.out_rate, 1))}/s out"
+
     if queue.is_paused:
         outlook = "paused"
     elif queue.status and not is_dead:
@@ -207,6 +214,7 @@ def _queue(queue: QueueRates) -> tuple[Span, ...]:
     elif queue.seconds:
         end = "full" if queue.trend == "+" else "empty"
         outlook = f"{end} in {duration(float(int(queue.seconds)) or 1.0)}"
+
     delayed = f"{count(queue.delayed):>4} delayed" if queue.delayed else ""
     waiting = Span(f"{count(queue.waiting or 0):>4} {noun}", tone)
     return (
@@ -237,12 +245,14 @@ def _host(agent: Agent, cpu: Values, cells: int) -> tuple[Span, ...]:
         if resources.memory_total
         else 0
     )
+
     history = [*dropwhile(lambda value: value is None, cpu)]
     bars = (
         charts.sparkline(history, cells, top=100.0)
         if history
         else _bar(resources.cpu_percent, cells)
     )
+
     return (
         Span(agent.name, Tone.NAME),
         Span(str(agent.status), tone_of("status", agent.status)),

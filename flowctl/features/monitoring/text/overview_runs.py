@@ -29,12 +29,14 @@ def runs(listed: Sequence[ListedRun], now: datetime, width: int, queued: str) ->
     note = [Item(cut_off(line((queued, Tone.NOTE)), width), view="queues")] if queued else []
     if not listed:
         return note or [Item(line(("no run is open or has failed", Tone.DIM)))]
+
     table = run_lists.runs(listed, now, width=width)
     widths = {
         index: max(size(cells[index]) for cells in table.rows)
         for index, column in enumerate(table.columns)
         if not column.wide and any(cells[index] != NOTHING for cells in table.rows)
     }
+
     items = []
     for run, cells, document in zip(listed, table.rows, table.items, strict=True):
         pieces = []
@@ -43,6 +45,7 @@ def runs(listed: Sequence[ListedRun], now: datetime, width: int, queued: str) ->
             text = pad(cells[index], cell_width, right=column.right)
             pieces.append((f"{text}  ", _tone(column.key, run)))
         items.append(Item(cut_off(line(*pieces), width), "run", run.id, run.network, "", document))
+
     return [*items, *note]
 
 

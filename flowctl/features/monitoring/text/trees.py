@@ -177,6 +177,7 @@ def _leaves_of(nodes: Iterable[TreeItem], path: str, level: int, words: Words) -
         document = {**known, "kind": node.kind, "name": node.name}
         tones = _tones(document)
         text = "\n".join((*cells, node.name))
+
         indent = "  " * (level - 1)
         signs = ("▸ ", "▾ ") if node.children else ("  ", "  ")
         labels = [f"{indent}{sign}{cells[0]}" for sign in signs]
@@ -184,6 +185,7 @@ def _leaves_of(nodes: Iterable[TreeItem], path: str, level: int, words: Words) -
             Row(key, node.name, node.network, (label, *cells[1:]), tones, document, text)
             for label in labels
         )
+
         leaves.append(Leaf(shut, opened, _leaves_of(node.children, key, level + 1, words), level))
     return tuple(leaves)
 

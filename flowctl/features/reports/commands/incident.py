@@ -48,6 +48,7 @@ def report(
     session = session_of(ctx)
     if session.settings.state.startswith("sqlite:"):
         session.settings.paths.make()
+
     with open_control(
         session.settings, name="flowctl report", connect_timeout=CONNECT_TIMEOUT
     ) as control:
@@ -57,6 +58,7 @@ def report(
             since=moment(since, now) or now - _DAY, payloads=payloads, environ=dict(os.environ)
         )
         missing = incident_reports.write(control, file, request)
+
     for part in missing:
         print_message(session.flags, f"missing: {part}")
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE, OutputFormat.NAME):

@@ -102,6 +102,7 @@ class _Report:
         else:
             with self._part("state of the cluster"):
                 self._write_state()
+
         results = [
             {
                 "check": finding.check,
@@ -112,11 +113,13 @@ class _Report:
             for finding in findings
         ]
         self._document("doctor.json", results)
+
         if not failed:
             self._write_status()
         self._write_logs(only_here=bool(failed))
         if (self._folder / STATE).exists():
             self._write_networks(at)
+
         self._archive.free_reserve()
         self._document(ABOUT, self._about(at))
         return self._missing
@@ -201,6 +204,7 @@ class _Report:
                     "notes": summary.notes,
                 },
             )
+
         with self._part("depths of the queues"):
             rows = msgspec.json.encode(queues.list_with_orphans(self._control))
             (self._folder / QUEUES).write_bytes(rows)
@@ -305,6 +309,7 @@ def clean(table: TableExcerpt, redactor: Redactor, *, payloads: bool) -> TableEx
         omitted |= dict.fromkeys(("tried", "deferred"), lambda _value: "[]")
     if table.table == "call" and not payloads:
         omitted |= dict.fromkeys(("output", "input", "input_type"), lambda _value: "")
+
     cells: list[Callable[[Any], Any]] = []
     for column in table.columns:
         if column in omitted:
@@ -315,6 +320,7 @@ def clean(table: TableExcerpt, redactor: Redactor, *, payloads: bool) -> TableEx
             cells.append(redactor.text)
         else:
             cells.append(lambda value: value)
+
     rows = [
         [None if value is None else cell(value) for cell, value in zip(cells, row, strict=True)]
         for row in table.rows

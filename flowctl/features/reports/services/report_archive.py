@@ -69,6 +69,7 @@ def create(file: Path) -> Iterator[ArchiveWriter]:
         raise Refused(f"{file} exists", remedy="choose another name: --out FILE") from error
     except OSError as error:
         raise InvalidInput(f"cannot write {file}: {error.strerror}") from error
+
     try:
         with (
             os.fdopen(number, "w+b") as stream,

@@ -71,14 +71,17 @@ class Excerpts(Repository):
         part = PARTLY_VISIBLE.get(name)
         empty = set(hidden) - {part and part.column}
         columns = ", ".join("''" if column in empty else f'"t"."{column}"' for column in fields)
+
         select = f'SELECT {columns} FROM "{name}" AS "t"'
         newest = f'ORDER BY "{excerpt.newest_by}" DESC' if excerpt.newest_by else ""
         # Events of kind `batch` describe many calls, with their data.
         listed = "WHERE kind <> 'batch'" if name == "event" else ""
+
         rows = self._rows(f"{select} {listed} {newest} LIMIT {excerpt.most}")
         if name == "call":  # failures may be older than the newest calls
             failed = f"{select} WHERE status = 'failed' {newest} LIMIT {_FAILED}"
             rows = sorted({*rows, *self._rows(failed)})
+
         return TableExcerpt(
             name,
             tuple(fields),

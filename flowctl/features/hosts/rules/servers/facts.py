@@ -84,6 +84,7 @@ def read_facts(output: str) -> ServersFacts:
         fields = line.split(maxsplit=2)
         if len(fields) == 3 and fields[0] == _PREFIX:
             values[fields[1]].append(fields[2].strip())
+
     return ServersFacts(
         system="".join(values["system"]),
         version="".join(values["version"]),

@@ -66,6 +66,7 @@ def before_packages(name: str) -> dict[str, str]:
         f'{{cacertfile, "{AUTHORITY}"}}, {{certfile, "{PEMS["rabbitmq"]}"}}, '
         f'{{keyfile, "{PEMS["rabbitmq"]}"}}, {{verify, verify_peer}}'
     )
+
     return configuration.BEFORE_PACKAGES | {
         configuration.EPMD_FILE: f"{_HEADING}# The other members need epmd on all addresses.\n",
         configuration.RABBITMQ_ENVIRONMENT: f"""{_HEADING}\
@@ -216,6 +217,7 @@ def _local_settings(name: str, members: Sequence[str], memory: int) -> dict[str,
         "sslcert": pem,
         "sslkey": pem,
     }
+
     return {
         "listen": f"*:{POSTGRES_PORT}",
         "connect_address": f"{name}:{POSTGRES_PORT}",

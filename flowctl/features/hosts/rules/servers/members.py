@@ -47,6 +47,7 @@ def check_hosts(hosts: Mapping[str, ServersFacts]) -> None:
             f"two of {', '.join(hosts)} have the same host name",
             remedy="name three machines, each with a unique one: hostnamectl set-hostname NAME",
         )
+
     systems = {name: f"{facts.system} {facts.version}" for name, facts in hosts.items()}
     if len(set(systems.values())) > 1:
         listed = ", ".join(f"{name} runs {system}" for name, system in systems.items())
@@ -54,6 +55,7 @@ def check_hosts(hosts: Mapping[str, ServersFacts]) -> None:
             f"members need the same versions of the servers, but {listed}",
             remedy="use hosts with the same release of their system",
         )
+
     complete = {name: facts for name, facts in hosts.items() if facts.is_complete}
     for name, facts in complete.items():
         for other, other_facts in complete.items():
@@ -63,6 +65,7 @@ def check_hosts(hosts: Mapping[str, ServersFacts]) -> None:
                     f"{', '.join(other_facts.members)}",
                     remedy="a replaced member can join again only with a fresh system",
                 )
+
     if complete and sum(facts.has_etcd_data for facts in hosts.values()) < MAJORITY:
         raise Refused(
             f"only {', '.join(complete)} has the data of the servers, and a new member needs two",

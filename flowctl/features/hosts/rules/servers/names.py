@@ -68,6 +68,7 @@ def choose(
     """
     addresses = {*facts.addresses, *filter(_is_usable, public_addresses)}
     machines = {**others, "the host itself": host}
+
     obstacles = []
     for name in names:
         for title, machine in machines.items():
@@ -79,6 +80,7 @@ def choose(
                 break
         else:
             return name
+
     cause = "; ".join(obstacles) or "the host has no usable name or address"
     between = f", and {list_ports(MEMBER_PORTS)} for the other members" if members else ""
     raise Refused(

@@ -96,6 +96,7 @@ class BackupSetup:
         place = self._choose(present, listed)
         if place == OFF:
             return
+
         yield from self._readable_by_tasks(place, present)
         if place is None:
             yield HERE, "warning: the cluster gets no backups, as none of the hosts has services"
@@ -121,6 +122,7 @@ class BackupSetup:
         place = self._choose(present, list(self._installation.surveyed if former else hosts))
         if place is None or (place.host and place.host not in hosts):
             return  # its installation has failed, which the outcome shows
+
         if place == OFF:
             control.store.backups.put(_first_record(control))
         else:
@@ -130,6 +132,7 @@ class BackupSetup:
             except FlowError as error:
                 error.message = f"backups: {error.message}"
                 self._installation.fail(hosts[place.host], error)
+
         now = nightly_of(control.store.backups.records())
         if present and now and present.host != now.host and present.host in hosts:
             self._remove_timer(hosts[present.host])
@@ -154,11 +157,13 @@ class BackupSetup:
                 "the backups contain the keys of the servers",
                 remedy=f"add --servers {present.servers}",
             )
+
         failed = {outcome.host for outcome in self._installation.outcomes if outcome.error}
         surveyed = self._installation.surveyed
         candidates = [name for name in surveyed if surveyed[name].has_services]
         if self._requested and self._requested.host not in ("", *candidates):
             raise Refused(f"--backups {self._requested.host}: the host must run systemd services")
+
         return nightly_backups.choose_location(
             self._requested,
             present,
@@ -199,17 +204,20 @@ class BackupSetup:
             output = shell.run(["sh", "-c", backup_timer.STATE])
             before = plans.answer(output, BackupJob)
             is_enabled = output.strip().splitlines()[-2] == "enabled"
+
             job = self._job(before, place, present.key_id if present else "")
             recorded = nightly_of(control.store.backups.records())
             record = self._record(recorded or _first_record(control), place, job)
             is_current = is_enabled and job == before and record == recorded
             if is_current and record.good_at and not record.failure:
                 return
+
             files = (str(backup_timer.JOB), *backup_timer.UNITS)
             shell.run(["sh", "-c", backup_timer.KEEP_OTHER_UNITS, "sh", *files])
             program = f"{facts.path}/{plans.CURRENT}/bin/flowctl"
             install_timer = partial(shell.run_with_secrets, [program, "resident", "timer"])
             install_timer(msgspec.json.encode(job))
+
             control.store.backups.put(replace(record, failure=""))
             try:
                 _make_backup(control, shell)

@@ -97,11 +97,13 @@ def find(
     """
     if source and Path(source).is_file():
         return earlier or _read(Path(source), source)
+
     candidates = sorted(_candidates(source, known, report), key=lambda candidate: candidate.name)
     while candidates:
         _, origin, fetch = candidates.pop()
         if earlier and earlier.origin == origin:
             return earlier
+
         report(_LABEL, f"reading {origin}")
         copy = folder / ("newer" if earlier else "backup")
         fetch(copy)
@@ -111,6 +113,7 @@ def find(
             if not candidates:
                 raise
             report(_LABEL, f"warning: {error.message}; trying the one before")
+
     searched = source or ", ".join(host.name for host in known)
     remedy = "name it with --from: a file, a host, HOST:/FILE, or s3://BUCKET/PREFIX"
     raise NotFound("backup", searched, remedy=remedy)

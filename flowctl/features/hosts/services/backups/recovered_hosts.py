@@ -39,6 +39,7 @@ class RecoveredHosts:
         self._backup = backup
         self._servers = servers
         self._named = {host.name for host in named}
+
         self._in_backup = {
             host.name: host for host in addresses.with_logins(settings, backup.hosts)
         }
@@ -46,12 +47,14 @@ class RecoveredHosts:
         self._hosts = {host.name: host for host in (*personal, *self._in_backup.values(), *named)}
         if key:
             self._hosts = {name: replace(host, key=key) for name, host in self._hosts.items()}
+
         self._surveyed: dict[str, SurveyedHost] = {}
         self._survey(list(self._hosts.values()))
         for host in servers.hosts:
             if not self._names_of(host):
                 self._hosts[host.name] = host.address
                 self._survey([host.address])
+
         self.former_names = list(former_names or self._databases_in_use())
         """The names that the URLs of the lost servers have had; the last is the newest."""
         self._fates = {name: self._fate(name) for name in sorted(self._hosts)}
@@ -115,11 +118,13 @@ class RecoveredHosts:
         databases = None
         if surveyed := self._surveyed.get(name):
             databases = surveyed.config.databases if surveyed.config else []
+
         new_names = [
             candidate
             for host in self._servers.hosts
             for candidate in server_names.candidates(host.facts, host.address.bare)
         ]
+
         return recovery.host_fate(
             databases=databases,
             names={*self.former_names, *new_names},

@@ -103,14 +103,18 @@ class Recovery:
         self._keys = keys
         self._servers = servers
         self._report = report
+
         assert backup.contents.header.at is not None
         self._at = backup.contents.header.began_at or backup.contents.header.at
+
         former_names = keys.servers.url_names if keys else ()
         self._hosts = RecoveredHosts(settings, backup, servers, named, former_names, key)
         targets = self._hosts.with_fate(HostFate.SURVIVES, HostFate.INSTALLED)
+
         self._installation = Installation(targets, RequestedOptions(), report)
         self._installation.survey(needs_root=True)
         self._installation.request(self._hosts.options())
+
         # Members that have begun to recover with other partners must begin again.
         self._mark = self._at.isoformat() + (f" on {servers.name}" if servers.is_replicated else "")
         assume = partial(
@@ -120,6 +124,7 @@ class Recovery:
             [host.host for host in self._installation.surveyed.values()], assume
         )
         self._names = url_names(self._plans)
+
         self._check_former_servers()
         survivors = {
             host.name: surveyed
@@ -127,6 +132,7 @@ class Recovery:
             if (surveyed := self._installation.surveyed.get(host.name))
         }
         self._later_work = surviving_logs.read(survivors, self._at, report)
+
         self._backups = BackupSetup(
             settings,
             self._installation,
@@ -156,10 +162,12 @@ class Recovery:
         for carrier in self._servers.hosts:
             for line in self._describe_servers(carrier):
                 yield carrier.name, line
+
         contents = self._backup.contents
         networks = first_of(contents.networks) or "no network"
         calls = plural(contents.rows.get("call", 0), "call")
         yield self._servers.name, f"restore {self._backup.origin}: {networks}, {calls}"
+
         for host in self._hosts.with_fate(HostFate.SURVIVES):
             yield host.name, "end its workers with their running calls, and use the new servers"
         for host in self._hosts.with_fate(HostFate.INSTALLED):
@@ -169,6 +177,7 @@ class Recovery:
         yield from self._installation.plan("", "")
         for host in self._hosts.with_fate(HostFate.FORGOTTEN):
             yield host.name, "forget this host, with its logs and the files of its tasks"
+
         yield from self._backups.plan(self._former_backups, list(self._installation.surveyed))
 
     def warnings(self) -> Iterator[tuple[str, str]]:
@@ -177,12 +186,14 @@ class Recovery:
         for line in recovery.describe_loss(self._at, SystemClock().now(), messages):
             yield _BACKUP, line
         yield from later_work.describe(self._later_work, self._backup.contents.networks)
+
         for host in self._hosts.with_fate(HostFate.MISSING):
             yield host.name, "warning: it does not answer, and stays in the list of hosts"
             yield (
                 host.name,
                 f"try: reboot it when it is back, then: flowctl host install {host.name}",
             )
+
         if self._keys and self._keys.credentials.lacks_logins:
             yield _BACKUP, "warning: it lacks the passwords of accounts"
             yield _BACKUP, "try: for each account: flowctl user passwd NAME; or use an earlier one"
@@ -191,6 +202,7 @@ class Recovery:
         else:
             for line in self._describe_former_urls(self._keys):
                 yield HERE, line
+
         yield from self._backups.warnings(self._former_backups, list(self._installation.surveyed))
 
     def install_servers(self) -> str:

@@ -63,13 +63,16 @@ def bring_up(group: Sequence[Member], kept: ServersSecrets) -> None:
     _on_each(new, _install_packages)
     if new:
         failpoints.reach("servers.packages")
+
     # A new member that has joined must trust the others during an interrupted renewal, too.
     joined = [member for member in group if member not in new or member.plan.facts.has_etcd_data]
     renew([member for member in joined if member.plan.renewal], kept)
+
     for member in new:
         member.host.report("configuring the servers for TLS")
         member.host.run(member_scripts.TRUST, kept.authority.certificate, "only")
         _put_certificates(member, kept.authority)
+
     is_changing = any(member.plan.is_new or member.plan.leaving for member in group)
     if is_changing or any(member.plan.stopped for member in group):
         _start_present(group)
@@ -77,6 +80,7 @@ def bring_up(group: Sequence[Member], kept: ServersSecrets) -> None:
         _form(group, kept)
     elif any(member.plan.stopped for member in group):
         _on_each(group, _await_postgres)
+
     for member in group:
         if member.plan.is_new or member.plan.facts.is_outdated_member:
             update_settings(member.host, member.plan.name, member.plan.members)
@@ -121,19 +125,23 @@ def renew(renewed: Sequence[Member], kept: ServersSecrets) -> None:
     """Give members new certificates; at each moment, each accepts those of the others."""
     plans = [member.plan for member in renewed]
     may_have_new_key = any(plan.replaces_authority or plan.facts.is_renewing for plan in plans)
+
     for member in renewed:
         member.host.report("renewing the certificate of the servers")
         member.host.run(member_scripts.BEGIN_RENEWAL)
         if may_have_new_key:
             member.host.run(member_scripts.TRUST, kept.authority.certificate, "also")
             member.host.run(member_scripts.RELOAD)
+
     for member in renewed:
         _put_certificates(member, kept.authority)
+
     if may_have_new_key:
         for member in renewed:
             member.host.run(member_scripts.TRUST, kept.authority.certificate, "only")
             # Patroni reads the authority again only together with a new certificate.
             _put_certificates(member, kept.authority)
+
     for member in renewed:
         member.host.run(member_scripts.END_RENEWAL)
 
@@ -174,6 +182,7 @@ def _form(group: Sequence[Member], kept: ServersSecrets) -> None:
     is_first_time = contact.plan.is_new
     with_data = [member for member in group if member.plan.facts.has_etcd_data]
     is_founding = len(with_data) < members.MAJORITY
+
     # A host with the name of a lost member must not start before the others have forgotten that.
     if contact.plan.facts.nodes:
         contact.host.run(member_scripts.AWAIT_RABBITMQ, "")
@@ -181,17 +190,21 @@ def _form(group: Sequence[Member], kept: ServersSecrets) -> None:
         contact.host.run(member_scripts.FORGET_NODES, " ".join(staying))
     if not is_founding:
         _replace_in_etcd(group, with_data)
+
     for member in group:
         _configure_database(member, kept, is_founding=is_founding)
         _configure_broker(member, contact, kept, creates_user=is_first_time and member is contact)
     _start_databases([member for member in group if member.plan.is_new])
     failpoints.reach("servers.members")
+
     _form_broker(group, contact)
     _on_each(group, _await_postgres)
+
     if contact.plan.leaving:
         for member in with_data:
             member.host.run(member_scripts.RESTART_PATRONI)
         find_primary([member.host for member in group]).run(member_scripts.NAME_STANDBY)
+
     if is_first_time:
         with find_primary([member.host for member in group]).connect() as shell:
             setup.create_database(shell, kept)

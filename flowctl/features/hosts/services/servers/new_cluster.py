@@ -49,20 +49,24 @@ class NewCluster:
                 f"a recovery on {servers.name} is incomplete",
                 remedy=f"repeat it: flowctl host recover --servers {servers.name}",
             )
+
         self._settings = settings
         self._servers = servers
         self._installation = installation
         self._builder = threading.Thread(target=installation.build, daemon=True)
+
         installation.survey(needs_root=True)
         self._plans = servers.plan(surveyed.host for surveyed in installation.surveyed.values())
         self._names = url_names(self._plans)
         if not installation.surveyed:
             raise Refused("none of the hosts can be installed; nothing was changed")
+
         self._members = servers.members_among(installation.surveyed)
         if self.is_new:
             self._check_no_host_moves()
             installation.add_schedulers((), self._members)
         self._check_replaced_members()
+
         if replaces_authority and any(host.facts.is_begun for host in servers.hosts):
             self._check_all_members_run()
             self._plans = {name: plan.with_new_authority() for name, plan in self._plans.items()}
@@ -72,6 +76,7 @@ class NewCluster:
         for name, plan in self._plans.items():
             for line in plan.changes:
                 yield name, line
+
         known = server_context.find(self._settings, self._names)
         urls = server_context.urls_of(self._settings, known, self._names)
         yield from self._installation.plan(*urls)
@@ -79,6 +84,7 @@ class NewCluster:
             for name in self._installation.scheduler_candidates():
                 condition = f", if the cluster has fewer than {SCHEDULERS}"
                 yield name, f"add a scheduler{'' if name in self._members else condition}"
+
         if known is None:
             name = server_context.free_name(self._settings, self._names[0])
             yield HERE, f"add the context {name}, and select it"

@@ -80,6 +80,7 @@ def store(
     """
     known = find(settings, hosts)
     context = known and _with_hosts(settings, known, hosts)
+
     if context is None or not _works(settings, context):
         former = (find(settings, [name]) for name in reversed(former_hosts))
         before = context or next(filter(None, former), Context(free_name(settings, hosts[0])))
@@ -92,6 +93,7 @@ def store(
         if context != known:
             contexts.add(settings, context, replace=True)
         _follow_authority(settings, context, servers.authority)
+
     contexts.use(settings, context.name)
     return context.name
 

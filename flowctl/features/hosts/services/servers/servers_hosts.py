@@ -97,12 +97,14 @@ class ServersHosts:
                 changes.check_host(facts[host.name], is_member=self.is_replicated)
         if self.is_replicated:
             members.check_hosts(facts)
+
         chosen = self._choose_names(facts, clients)
         certificates = {
             name: list(filter(None, map(authority.read, facts[name].certificates)))
             for name in facts
         }
         now = SystemClock().now()
+
         if self.is_replicated:
             return members.make_plans(facts, chosen, certificates, now)
         name = self.name
@@ -118,6 +120,7 @@ class ServersHosts:
         hosts = sorted(self.hosts, key=lambda host: plans[host.name].is_new)
         group = [Member(host, plans[host.name]) for host in hosts]
         kept = self._share_secrets(group, recovered)
+
         if self.is_replicated:
             member_setup.bring_up(group, kept)
             if any(member.plan.joins for member in group):
@@ -125,12 +128,14 @@ class ServersHosts:
         else:
             with hosts[0].connect() as shell:
                 setup.bring_up(shell, group[0].plan, kept)
+
         for member in group:
             if member.plan.changes and self.is_replicated:
                 member_setup.record_names(member)
             if member.plan.changes:
                 with member.host.connect() as shell:
                     setup.record(shell, member.plan)
+
         # In a recovery, the daemons of the hosts have the passwords of the lost servers.
         current = kept if recovered else self._with_changed_passwords(group, kept)
         return configuration.servers_at(
@@ -230,6 +235,7 @@ class ServersHosts:
         kept = newest or recovered or setup.new_secrets()
         if any(member.plan.replaces_authority for member in group):
             kept = replace(kept, authority=authority.successor(kept.authority, SystemClock().now()))
+
         for member in group:
             recovering = member.plan.facts.recovering
             with member.host.connect() as shell:
@@ -237,11 +243,13 @@ class ServersHosts:
                     setup.begin_recovery(shell, recovering, kept)
                 elif present.get(member.host.name, kept) != kept:
                     setup.replace_secrets(shell, kept)
+
             if member.plan.is_new and self.is_replicated:
                 member_setup.record_names(member)
             if member.plan.is_new:
                 with member.host.connect() as shell:
                     setup.keep_secrets(shell, kept)
+
         return kept
 
     def _read_secrets(self, group: Sequence[Member]) -> dict[str, ServersSecrets]:
