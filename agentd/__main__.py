@@ -236,12 +236,14 @@ def command_line() -> argparse.ArgumentParser:
         epilog=epilog(worker_timeouts.WorkerTimeouts, SIGNALS, EXAMPLES),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
+
     parser.add_argument("--name", default="", help="name of this agent [default: the host name]")
     parser.add_argument(
         *option("slots"), dest="slots", metavar="N", type=_positive,
         default=os.environ.get("FLOWCTL_SLOTS") or 0,
         help="executors that this host runs at the same time [default: one per core]",
     )  # fmt: skip
+
     parser.add_argument(
         "--memory",
         metavar="SIZE",
@@ -258,11 +260,13 @@ def command_line() -> argparse.ArgumentParser:
         "--label", action="append", default=[], metavar="KEY=VALUE",
         help="label that processors can require, such as gpu=yes (repeatable)",
     )  # fmt: skip
+
     add_health_options(parser, "/health and /metrics (Prometheus)")
     parser.add_argument(
         "--interval", type=_seconds, default=2.0, metavar="SECONDS",
         help="time between heartbeats [default: 2]",
     )  # fmt: skip
+
     parser.add_argument(
         "--stop-workers", action="store_true", help="stop the workers, too, when the agent stops"
     )
@@ -270,6 +274,7 @@ def command_line() -> argparse.ArgumentParser:
         "--drain-timeout", type=_duration, default=0.0, metavar="SECONDS",
         help="time for running calls to end after SIGTERM with --stop-workers [default: no limit]",
     )  # fmt: skip
+
     add_version_option(parser, flowctl.__version__)
     return parser
 

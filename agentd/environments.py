@@ -247,11 +247,13 @@ def _build(
     allowed = settings.allowed_sources
     base, python_note = needs.interpreter(spec.python)
     packages = needs.packages(check_requirements(spec), base.full_version, allowed)
+
     python = base.path
     venv = ""
     ingredients = (packages.requirements, _platform(base), *packages.inputs)
     if user := _builder(spec, settings):
         ingredients += (f"user {user.name}",)
+
     if not (packages.is_empty and _is_clean()):
         venv = _digest(msgspec.json.encode(ingredients))
         git = git_settings(NO_REDIRECTS) if allowed else {}
@@ -261,6 +263,7 @@ def _build(
             python = user_builds.provide(job, user, cache, log, clock)
         else:
             python = _venv(folder, base, packages, log, clock, git)
+
     key = _digest(msgspec.json.encode((code.identity, *ingredients)))
     cache_use.record(cache, key, Parts(venv, code.checkout, code.mirror))
     log.write(f"ready: {_describe(code, python)}")
@@ -282,6 +285,7 @@ def _build_container(
     spec = assignment.processor.spec
     cache = settings.paths.cache
     allowed = settings.allowed_sources
+
     login = _registry_login(assignment, settings, log)
     is_program = spec.source.kind is SourceKind.COMMAND
     python = interpreter.prepare(cache, log, clock) if is_program else ""
@@ -294,18 +298,22 @@ def _build_container(
         is_strict=bool(allowed),
         python=python,
     )
+
     if not allows(required := needs.required_python(), image.python):
         message = f"the image has Python {image.python}, but the code requires {required}"
         raise log.fail(message, remedy="choose another image")
+
     packages = needs.packages(check_requirements(spec), image.python, allowed)
     ingredients = (image.id, packages.requirements, *packages.inputs)
     folder = "" if packages.is_empty else _digest(msgspec.json.encode(ingredients))
     if folder:
         install(cache / "venvs" / folder, packages, image, spec.container, log, clock)
+
     key = _digest(msgspec.json.encode((code.identity, *ingredients, *filter(None, [python]))))
     use = Parts(folder, code.checkout, code.mirror, image.id, Path(python).name)
     cache_use.record(cache, key, use)
     log.write(f"ready: {_describe(code, f'{spec.container.image}, {image.digest}')}")
+
     return BuiltEnvironment(
         python=python or interpreter.IN_IMAGE,
         paths=packages.paths,

@@ -74,6 +74,7 @@ def command_line() -> argparse.ArgumentParser:
         epilog=epilog(Policy, SIGNALS, EXAMPLES),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
+
     parser.add_argument(
         "--name",
         default=socket.gethostname(),
@@ -84,6 +85,7 @@ def command_line() -> argparse.ArgumentParser:
     )
     add_health_options(parser, "/health")
     add_version_option(parser, flowctl.__version__)
+
     return parser
 
 

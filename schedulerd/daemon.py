@@ -80,10 +80,12 @@ class LeaderTasks:
         self.flow_cache = FlowCache(control)
         self.planner = Planner(control, policy, term, observe=observe)
         self.cron = Cron(control, self.flow_cache, term)
+
         snapshots = SnapshotReader(control, self.flow_cache)
         policies = self.planner.extensions.policies
         self.autoscaler = Autoscaler(control, self.flow_cache, snapshots.quiet, policies)
         self.queues = QueueSync(control, self.flow_cache, policy.queues_every, snapshots.quiet)
+
         self.claims = LeasedCalls(control)
         self.timers = Dispatcher(control)
         self.decided_calls = DecidedCalls(control, self.flow_cache)
@@ -105,11 +107,13 @@ class Daemon:
         self.sentence = ""
         self.active_at = control.clock.monotonic()
         """When the main thread last reported to be alive."""
+
         self._control = control
         self._policy = policy
         self._observe = observe
         self._stopping = self._is_notified = False
         self._seen_revision = -1
+
         # A signal handler must not use locks that this thread may hold: this queue has none.
         self._wakes: SimpleQueue[None] = SimpleQueue()
         self._lock = threading.Lock()
@@ -117,14 +121,17 @@ class Daemon:
         self._last_run: PlannerRun | None = None
         self._next_run = 0.0
         self._troubles: dict[str, str] = {}
+
         self._timer = PeriodicJobs((PROMPT, SLOW, OLD, UNRUN))
         self._watch = Watch(control, name, self.leadership.holder)
         self._heartbeat = Heartbeat(control, name, self.leadership.holder, self._watch)
         self._timer.alarm(self._heartbeat.send, thread="heartbeat")
         self._timer.alarm(self._renew_lease, thread=LEASE)
+
         self._sign = LeaderSign(control, self.leadership.term)
         if control.settings.shared:
             self._timer.alarm(self._sign.update, thread="sign")
+
         self._followers = (
             self._timer.alarm(self._fire_schedules, thread=SCHEDULES),
             self._timer.alarm(self._declare_queues, thread=QUEUES),
@@ -207,6 +214,7 @@ class Daemon:
         if tasks is None:
             self._last_run = None
             return self._standby_status()
+
         try:
             is_changed = self._is_changed(tasks)
             if is_changed:
@@ -222,6 +230,7 @@ class Daemon:
             return self._standby_status()
         except StateUnavailable as error:
             return f"waiting: {error}"
+
         return self._last_run.sentence if self._last_run else ""
 
     def _is_changed(self, tasks: LeaderTasks) -> bool:
@@ -301,11 +310,13 @@ class Daemon:
         policy = self._policy
         control = self._control
         now = self.leadership.now
+
         cautious = replace(control, clock=CautiousClock(control.clock))
         # Also while another scheduler leads: this one must know the time from before a jump.
         cautious.clock.now()
         self._timer.every(policy.retire_every, cautious.clock.now, thread=OLD)
         values = ValueCollector(cautious)
+
         tasks: tuple[tuple[str, float, str, Callable[[LeaderTasks], int]], ...] = (
             (PROMPT, scaled(2.0), "outbox", self._publish_unsent),
             (PROMPT, scaled(5.0), "claims", lambda leader: leader.claims.reissue(now())),
@@ -325,6 +336,7 @@ class Daemon:
         )
         if not control.settings.state.startswith("sqlite:"):
             tasks += ((OLD, scaled(5.0), "moved events", self._correct_moved_events),)
+
         for thread, seconds, name, act in tasks:
             self._timer.every(seconds, partial(self._act, name, act), thread=thread)
 
@@ -453,6 +465,7 @@ class Daemon:
         if tasks is None or self._stopping:
             self._troubles.pop(name, None)
             return None
+
         try:
             act(tasks)
         except Conflict as error:

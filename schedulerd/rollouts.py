@@ -73,6 +73,7 @@ def _judge(control: Control, rollout: Rollout, term: int | None) -> None:
     if rollout.serving_at is None:  # before `observe`, after which the canary gets calls
         evidence.mark = str(control.store.events.mark())
         rollouts.note(rollout, term=term, evidence=evidence.text())
+
     if failure := rollouts.observe(rollout):
         decision = Decision(Action.WITHDRAW, failure)
     elif rollout.serving_at is None:
@@ -82,6 +83,7 @@ def _judge(control: Control, rollout: Rollout, term: int | None) -> None:
     else:
         rollouts.note(rollout, term=term, evidence=evidence.text())
         return
+
     _carry_out(control, rollout, evidence, decision, term)
 
 
@@ -90,9 +92,11 @@ def _compare(control: Control, rollout: Rollout, evidence: Evidence) -> Decision
     # First, so that a call which ends meanwhile is among the running or the ended ones.
     now = control.clock.now()
     running = list(_running(control, rollout, now))
+
     unknown = {id_ for id_, run in evidence.open_runs.items() if not run.has_ended}
     states = list(control.store.traffic.runs.states(unknown).values())
     ended = unknown - _continuing_runs(control, rollout, states)
+
     observed = {*rollout.previous, *(processor_of(SocketName(s)) for s in rollout.new_sockets)}
     is_complete = False
     begin = parse_mark(evidence.mark) if evidence.mark else control.store.events.mark()
@@ -103,10 +107,12 @@ def _compare(control: Control, rollout: Rollout, evidence: Evidence) -> Decision
             for attempt in unpack(event.note).attempts:
                 if _counts(attempt, rollout):
                     _observe(evidence, attempt, rollout)
+
     if is_complete:
         failed = (state.id for state in states if state.failed or state.omitted or state.caught)
         observe_failed_runs(evidence, failed)
     compare_runs(evidence, ended if is_complete else (), now.timestamp())
+
     processors = sorted(rollout.previous.keys() - rollout.followers)
     decision = decide(evidence, processors, running, now.timestamp(), rollout.new_sockets)
     return decision if is_complete or decision.action is Action.WITHDRAW else None

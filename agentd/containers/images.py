@@ -129,14 +129,17 @@ def prepare(
     """
     engine = _require_engine(log)
     name = full_name(container.image) if is_strict else container.image
+
     with build_lock(cache / FOLDER / _file_name(container.image), clock=clock):
         previous = _inspect(engine, name, log)
         image, note = _pull(engine, container, login, previous, log)
+
         path = cache / FOLDER / f"{_file_name(image.id)}.json"
         record = _read(path) or _ImageRecord(engine, image.id)
         record = msgspec.structs.replace(
             record, was_pulled=record.was_pulled or previous is None or previous.id != image.id
         )
+
         options = (container.entrypoint, container.user, container.network, container.volumes)
         start_method = repr((*options, python) if python else options)
         if start_method not in record.checked or not (python or record.python):
@@ -147,6 +150,7 @@ def prepare(
                 python=record.python if python else version,
             )
         write_atomically(path, msgspec.json.encode(record), is_durable=False)
+
     return Image(engine, image.id, image.shown, note, image.preload, record.python or "3")
 
 
@@ -227,10 +231,12 @@ def _pull(
     is_local = name.startswith("localhost/")  # built on this host: there is no such registry
     if present and (is_local or container.pull is not Pull.ALWAYS):
         return present, ""
+
     if is_local or container.pull is Pull.NEVER:
         other = "name the registry that has it" if is_local else "write pull: missing"
         remedy = f"build or load it on this host, or {other}"
         raise log.fail(f'this host has no image "{name}"', remedy=remedy)
+
     full = full_name(name)
     try:
         with _login_options(engine, full, login) as (before, after):
@@ -249,6 +255,7 @@ def _pull(
         note = f"the image cannot be pulled; using {present.shown[:19]} from an earlier pull"
         log.write(note)
         return present, note
+
     pulled = _inspect(engine, full, log)
     if pulled is None:
         raise log.fail(f"{engine_name(engine)} pulled {full}, but cannot find it")
@@ -285,8 +292,10 @@ def _check(
         mounts={interpreter.PLACE: python} if python else {},
         options=interpreter.without_preload(image.preload) if python else (),
     )
+
     if python and not procfs.has_emulators():
         _check_platform(image, container, log)  # Python is that of this host, and starts anyway
+
     try:
         what = "starting Python in a container"
         text = run_for_build(engine, command, what, log=log, timeout=CHECK_SECONDS)
@@ -300,6 +309,7 @@ def _check(
                 ),
             ) from error
         raise _explain(error, engine, log) from error
+
     version = re.search(r"^python (\d+) (\d+) (\d+)$", text, re.MULTILINE)
     if version is None:
         raise log.fail(
@@ -312,6 +322,7 @@ def _check(
             "which is too old for functions",
             remedy="use an image with Python 3.8 or newer",
         )
+
     return ".".join(version.groups())
 
 

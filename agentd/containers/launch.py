@@ -70,12 +70,14 @@ class ContainedExecutor:
             "arguments": ["-s", "-c", START, f"{MOUNT}/runtime/{PROGRAM.name}"],
             "environment": {**env, TOKEN_VARIABLE: family + secrets.token_hex(16)},
         }
+
         self._lock = threading.Lock()
         self._is_ended = False
         self._control: socket.socket | None = None
         """The connection to the first process, once the executor has started."""
         self._first_process = -1
         """A pidfd of the first process; -1 before its start, after its end, or if it is remote."""
+
         (self.link, self._theirs), (self.stdout, out), (self.stderr, err) = open_connections()
         self._files = [out, err]
         try:
@@ -89,6 +91,7 @@ class ContainedExecutor:
             os.close(self.stdout)
             os.close(self.stderr)
             raise
+
         self._starter = threading.Thread(target=self._start, name="container", daemon=True)
         self._starter.start()
 

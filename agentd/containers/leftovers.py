@@ -48,12 +48,14 @@ def _remove(engine: str, owner: Path, living: Callable[[], Collection[str]]) -> 
         ).split()
         if not container_ids:
             return
+
         labels = " ".join(
             f'{{{{index .Config.Labels "{name}"}}}}' for name in (WORKER_LABEL, OWNER_LABEL)
         )
         listed = _run(
             engine, "container", "inspect", f"--format={{{{.Id}}}} {labels}", *container_ids
         )
+
         living_workers = living()
         stale = []
         for line in listed.splitlines():
@@ -61,6 +63,7 @@ def _remove(engine: str, owner: Path, living: Callable[[], Collection[str]]) -> 
             has_worker_ended = place == str(owner) and worker not in living_workers
             if has_worker_ended or (place == BUILD and not procfs.exists(worker)):
                 stale.append(container)
+
         if stale:
             _run(engine, "rm", "--force", *stale)
             _log.info("removed %d containers of workers that have ended", len(stale))

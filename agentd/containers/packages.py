@@ -75,9 +75,11 @@ class _Runner:
             for name, value in host.items()
             if name.startswith(_PASSED) or name.lower() in PROXIES
         }
+
         variables = {**passed, **settings, **more}
         engine = self.image.engine
         command = self._command(program, list(variables), [*files, *self._local()], cwd)
+
         try:
             return run_for_build(
                 engine,

@@ -113,6 +113,7 @@ class WaitingContainer:
                 self.close()
         except (StartFailed, OSError) as error:
             self._connection.set_exception(error)
+
         if client:
             _finish(client)
         shutil.rmtree(self._folder, ignore_errors=True)

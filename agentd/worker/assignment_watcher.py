@@ -202,6 +202,7 @@ class AssignmentWatcher:
         is_current = prepared is not None and prepared[0] == revision and not wakeups
         assignment = prepared[1] if prepared and is_current else self._read_assignment()
         self._backups.answer(assignment)
+
         # Before the queues: new ones are missing while no scheduler declares them.
         self._cancellations.read()
         self._is_declaring = assignment is not None and not self._provide_queues(assignment)

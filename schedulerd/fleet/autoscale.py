@@ -63,11 +63,13 @@ class Autoscaler:
         self._policies.begin({_key(processor): scale.policy for processor, scale in scaled})
         if not scaled:
             return 0
+
         queues: dict[Key, list[QueueName]] = {_key(processor): [] for processor, _ in scaled}
         for name, key in model.consumers.items():
             # More concurrency does not help calls that a user keeps waiting.
             if key in queues and name not in model.held:
                 queues[key].append(name)
+
         workers = self._control.store.fleet.workers()
         active = awake(
             worker
@@ -75,6 +77,7 @@ class Autoscaler:
             if not is_free(worker) or worker.heartbeat_at != self._beats.get(worker.name)
         )
         self._beats = {worker.name: worker.heartbeat_at for worker in workers}
+
         quiet = self._quiet.names
         depths = self._control.broker.depth(
             name
@@ -84,9 +87,11 @@ class Autoscaler:
         )
         held = self._control.store.traffic.partitions.backlog([*chain(*queues.values())])
         now = self._control.clock.monotonic()
+
         workers_of: dict[Key, list[Worker]] = defaultdict(list)
         for worker in workers:
             workers_of[worker.network, worker.processor].append(worker)
+
         changed = 0
         for processor, scale in scaled:
             served = queues[_key(processor)]

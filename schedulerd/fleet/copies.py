@@ -28,9 +28,11 @@ class CopyUpdater:
         """Update outdated copies; changes take effect in the next run of the planner."""
         if fleet.revision == self._revision:
             return
+
         for network, revisions in self._revisions(fleet).items():
             if self._compared.get(network) == revisions:
                 continue
+
             self._compared[network] = revisions  # first: an error must not stop every later run
             try:
                 self._control.store.flows.renew_copies(network)
@@ -44,6 +46,7 @@ class CopyUpdater:
             except StateUnavailable:
                 del self._compared[network]
                 raise
+
         self._revision = fleet.revision
 
     def _revisions(self, fleet: Fleet) -> dict[str, dict[str, int]]:
@@ -57,6 +60,7 @@ class CopyUpdater:
         )
         if not pairs:
             return {}
+
         present = {
             network.name: network.revision for network in self._control.store.flows.networks()
         }

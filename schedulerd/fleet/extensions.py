@@ -71,11 +71,13 @@ class Extensions:
         self._skipped = self._skipped | self._called if self._spent >= BUDGET else set()
         self._spent = 0.0
         self._called = set()
+
         used = set(self._used.values())
         for name in self._processes.keys() - used:
             self._processes.pop(name).close()
         for name in used - self._processes.keys():
             self._processes[name] = ExtensionProcess(self._kind, name)
+
         self._failures = {
             key: failure
             for key, failure in self._failures.items()

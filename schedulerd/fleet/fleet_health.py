@@ -50,6 +50,7 @@ class AgentMonitor:
         self._beats = record_beats(
             self._beats, [(agent.name, agent.heartbeat_at) for agent in agents], now
         )
+
         verdict = judge(
             agents,
             self._beats,
@@ -57,9 +58,11 @@ class AgentMonitor:
             suspect_after=self._policy.suspect_after,
             lost_after=self._policy.lost_after,
         )
+
         if (verdict.suspect or verdict.lost) and obstacles.database(self._control):
             self._beats = {}  # agents cannot write their heartbeats either
             return 0
+
         for status, names in (
             (AgentStatus.SUSPECT, verdict.suspect),
             (AgentStatus.LOST, verdict.lost),
@@ -121,10 +124,12 @@ def write_health(control: Control, fleet: Fleet, unplaced: Iterable[Unplaced]) -
     lacks = {(gap.network, gap.processor): gap.reason for gap in unplaced}
     deployments = _group_by_processor(fleet.deployments)
     workers = _group_by_processor(fleet.workers)
+
     observed: dict[tuple[str, str], Health] = {}
     for processor in fleet.processors:
         key = (processor.network, processor.name)
         observed[key] = health(processor, deployments[key], workers[key], lacks.get(key, ""))
+
     news = {
         (processor.network, processor.name): verdict
         for processor, verdict in zip(fleet.processors, observed.values(), strict=True)

@@ -81,14 +81,17 @@ class Planner:
     def _reconcile(self, fleet: Fleet, reading: int) -> PlannerRun:
         if not self._observe:
             self._copies.run(fleet)
+
         strategies = _strategy_names(fleet)
         self.extensions.strategies.begin(strategies)
+
         moving = self._mover.plan(fleet, self._control.clock.monotonic(), self._cut_off.names)
         placement = moving.placement
         placed = self._place(placement.steps)
         if not self._observe:
             self._report_moves(moving)
         self.extensions.record()
+
         observed = fleet_health.write_health(self._control, fleet, placement.unplaced)
         is_steady = all(
             verdict.is_in_desired_state(processor)
@@ -100,6 +103,7 @@ class Planner:
             placed=placed,
             sentence=describe(fleet, placement, observed, placed, observe=self._observe),
         )
+
         # The strategy of an extension may decide otherwise about the same fleet.
         if not (placement.steps or self._mover.is_busy or strategies):
             self._final_run = {reading: structs.replace(run, restless=False)}
@@ -114,6 +118,7 @@ class Planner:
                 move.source.agent,
                 move.arrival.agent,
             )
+
         now = self._control.clock.now()
         events = [
             Event(
@@ -127,6 +132,7 @@ class Planner:
             )
             for deployment, reason in moving.staying
         ]
+
         for event in events:
             log.warning("%s/%s stays %s", event.network, event.object, event.note)
         if events:

@@ -97,12 +97,14 @@ class _Sweeper:
             if delayed := [message.as_repeat() for message in page if message.delay]:
                 store.timers.adopt(delayed)
                 continue
+
             waiting = self._left_to_workers(page) if waits_for_workers else []
             self.has_waited |= bool(waiting)
             waiting_ids = {message.message.id for message in waiting}
             stuck = self._send(
                 [message for message in page if message.message.id not in waiting_ids]
             )
+
             if len(page) < BATCH:
                 break
             blocked |= {message.queue for message in (*waiting, *stuck)}
@@ -150,12 +152,14 @@ class LeasedCalls:
             key: self._seen.get(key, moment)
             for key in ((claim.call_id, claim.expires_at) for claim in claims)
         }
+
         silent = [
             claim
             for claim in claims
             if not claim.worker
             or moment - self._seen[claim.call_id, claim.expires_at] >= RESEND_AFTER
         ]
+
         if silent:
             back = self._control.store.traffic.outbox.reissue(silent)
             self._control.store.events.add([_lost_start_event(message, now) for message in back])
@@ -196,6 +200,7 @@ def _park(
     ]
     if not lost:
         return set()
+
     names = renamed_queues.present_names(control, sorted({message.queue for message in lost}))
     moved = [
         msgspec.structs.replace(message, queue=names[message.queue])
@@ -203,10 +208,12 @@ def _park(
         else _to_parked_queue(message)
         for message in lost
     ]
+
     parked = {message.queue for message in moved if message.message.reason == "unroutable"}
     control.broker.declare([QueueSpec(name=name) for name in parked])
     control.broker.publish(moved, timeout=PUBLISH_TIMEOUT)
     _forget(control, lost)
+
     log.warning(
         "the queues of %d messages were deleted; moved them to %s", len(lost), moved[0].queue
     )

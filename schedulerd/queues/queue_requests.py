@@ -102,6 +102,7 @@ class QueueRequests:
         except Exception as error:  # the account would wait for the answer
             log.exception("request %s of %s failed", request.id, request.requester)
             answer = QueueAnswer(error=f"the scheduler failed: {error}", remedy="see its log")
+
         try:
             respond(self._control.store, request.id, answer)
         except StateUnavailable as error:
@@ -152,6 +153,7 @@ class QueueRequests:
         """Change queues, and return the number of messages or queues that were moved or removed."""
         control = self._control
         (queue, *others) = request.queues
+
         match request.act:
             case QueueAction.PURGE:
                 return backlog.delete(control, queue)

@@ -53,14 +53,17 @@ class QueueSync:
         self.locks = PublishLocks()
         self._quiet = quiet or QuietQueues()
         self._turns = Turns()
+
         self._declared: dict[QueueName, QueueSpec] = {}
         self._priorities: Mapping[QueueName, tuple[str, ...]] = {}
         self._revision = -1
         self._all_declared_at = float("-inf")
+
         self._outdated: dict[QueueSpec, float] = {}
         """The queues that exist with other arguments, and the time of the next attempt."""
         self._may_have_outdated = True
         """Whether events may show a queue as outdated; an earlier leader may have written them."""
+
         self._moved_aside: set[QueueName] | None = None
         self._was_renamed = self._has_late_messages = False
         self._is_first_run = True
@@ -76,12 +79,14 @@ class QueueSync:
         """
         model = self._flow_cache.fresh()
         now = self._control.clock.monotonic()
+
         if now - self._all_declared_at >= self._every:
             quiet = self._quiet.names
             kept = quiet.difference(self._turns.take(quiet))
             self._declared = {name: spec for name, spec in self._declared.items() if name in kept}
             self._all_declared_at = now
             self._revision = -1
+
         desired = self._declared
         undeclared: list[QueueSpec] = []
         if model.revision != self._revision:
@@ -95,18 +100,22 @@ class QueueSync:
                 if name in divided or self._declared.get(name) != spec
             ]
         self._declare(undeclared, now)
+
         # Canvases that were started before a renaming send their steps to the former names.
         is_due = bool(undeclared) or self._was_renamed
         self._has_late_messages = (
             is_due and renamed_queues.follow(self._control, is_complete=self._is_first_run) > 0
         )
         self._is_first_run = False
+
         self._declared = desired
         self._revision = model.revision
         self._priorities = model.priorities
+
         self._finish_moves(desired)
         self._replace_outdated(model, desired, now)
         self._correct_events()
+
         if self._outdated:
             raise in_use(next(iter(self._outdated)).name)
         return len(undeclared)

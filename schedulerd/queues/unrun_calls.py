@@ -125,16 +125,20 @@ class _CancelledCalls:
             if position > self._position:
                 self._position = position
                 self._search_at = now + CANCELLED_AFTER
+
         if now < self._search_at:
             return
+
         unserved = _unserved_queues(control, model, model.consumers)
         for queue in queues.count_waiting(control, unserved):
             unrun_calls.end_cancelled(control, queue, queues.browse(control, queue))
+
         # The calls of removed tasks have ended already, but a canvas may wait for its handler.
         for queue in queues.count_waiting(control, orphans):
             pages = queues.browse(control, queue)
             handlers = ([sent for sent in page if HANDLER_MARK in sent.canvas] for page in pages)
             unrun_calls.end_cancelled(control, queue, handlers)
+
         self._search_at = inf
 
 

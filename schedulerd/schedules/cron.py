@@ -92,17 +92,21 @@ class Cron:
         self._backlog = None
         is_continued = backlog and timedelta() <= now - backlog.continued_at < TOLERANCE
         queued_at = backlog.began_at if backlog and is_continued else now
+
         model = self._flow_cache.fresh()
         if model.revision != self._revision:
             self._follow(model, now)
+
         if self._latest is None or self._latest - now > SET_BACK:
             self._schedules.set_back(now + SET_BACK, now)
             self._latest = now
         self._latest = max(self._latest, now)
+
         self.check_runs(self._control.clock.monotonic())
         chosen = self._read_batch(now)
         if not chosen:
             return 0
+
         try:
             calls = self._advance(chosen, now, queued_at)
         except BaseException:
@@ -110,6 +114,7 @@ class Cron:
             self._revision = -1
             self._runs = ScheduledRuns(self._control)
             raise
+
         if self.seconds_to_due_time(now) <= 0:
             self._backlog = _Backlog(queued_at, now)
         return calls
@@ -162,6 +167,7 @@ class Cron:
             if stored.schedule.overlap is not Overlap.ALLOW and stored.socket in self._served
         }
         busy = self._runs.find_busy(exclusive, now)
+
         planned: list[ScheduleStep] = []
         left: dict[QueueName, list[Fire]] = {}
         size = 0
@@ -175,6 +181,7 @@ class Cron:
             size += len(step.fires)
             if size >= AT_ONCE or clock.monotonic() >= deadline:
                 break  # the others are still due at the next check
+
         steps, messages = self._schedules.advance(planned, term=self._term)
         calls = 0
         for step in steps:
@@ -183,6 +190,7 @@ class Cron:
             calls += len(started)
             holding = busy.get(name, started) if name in exclusive else []
             self._note_waiting(step.stored, left[name], holding)
+
         self._next_check = self._schedules.next_check()
         if any(step.fires for step in steps):
             failpoints.reach("scheduler.fired")
@@ -219,6 +227,7 @@ class Cron:
         """Take over a change of the desired state, or a backfill."""
         if self._declared.copy(model.sockets, now):
             self._latest = None
+
         processors = {
             (processor.network, processor.name): processor for processor in model.processors
         }
@@ -228,8 +237,10 @@ class Cron:
             if (owner := processors.get((socket.network, socket.processor)))
             if socket_state.should_run(owner, socket.name)
         }
+
         for socket in self._served.intersection(self._schedules.held_sockets()):
             self._schedules.release(socket)
+
         self._read_waiting({socket.queue for socket in model.sockets})
         self._revision = model.revision
 
@@ -239,10 +250,12 @@ class Cron:
         by_name = defaultdict[QueueName, list[Fire]](list)
         for fire in scheduling.waiting_fires():
             by_name[fire.socket].append(fire)
+
         present = self._schedules.named(by_name, with_payload=False) if by_name else {}
         for name in by_name.keys() - present.keys():
             if name in sockets:  # those of a removed socket stay, because `undo` can return it
                 scheduling.fire(skipped(by_name[name], "the schedule was removed"), term=self._term)
+
         self._waiting = {
             name: _Waiting(stored.socket, by_name[name]) for name, stored in present.items()
         }

@@ -35,6 +35,7 @@ class DeclaredSchedules:
         }
         if declared == self._copied:
             return False
+
         copied = self._copied or {}
         changed = {name: new for name, new in declared.items() if new != copied.get(name)}
         # A leader of an earlier release may have fired without the table, so a new leader takes
@@ -44,6 +45,7 @@ class DeclaredSchedules:
             replace(self._row(name, *new, present.get(name)), check_at=now)
             for name, new in changed.items()
         ]
+
         self._store.schedules.declare(rows, declared, term=self._term)
         self._copied = declared
         return True

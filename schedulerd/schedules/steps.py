@@ -54,11 +54,13 @@ def plan_step(
     """
     schedule = stored.schedule
     zone_of(schedule)
+
     dropped, waiting = _drop_paused(stored, waiting)
     decided = [] if schedule.paused else _decide(stored, now, queued_at)
     known = {fire.due_at for fire in waiting}
     new = [(fire, is_due) for fire, is_due in decided if fire.due_at not in known]
     due = [fire for fire, is_due in new if is_due]
+
     send, wait, skip = decide_overlap(schedule.overlap, [*waiting, *due], is_busy=bool(busy_run))
     cause = f"run {busy_run} has not ended" if busy_run else "an earlier time runs first"
     wait = [fire if fire.waiting_since else replace(fire, waiting_since=now) for fire in wait]
@@ -69,6 +71,7 @@ def plan_step(
         *skipped(skip, f"overlap: {schedule.overlap}; {cause}"),
         *(_with_message(fire, stored, now) for fire in send),
     ]
+
     handled_until = decided[-1][0].due_at if decided else stored.handled_until
     # A long list of missed times is fired in parts.
     since = handled_until if len(decided) >= AT_ONCE else max(handled_until, now)
@@ -131,10 +134,12 @@ def _decide(stored: StoredSchedule, now: datetime, queued_at: datetime) -> list[
         and bool(due_times)
         and now - due_times[0] > RECORD_MISSED_AFTER
     )
+
     blank = Fire(socket=stored.fire_name, due_at=now, call_id=CallId(""))
     fires = [(replace(blank, due_at=due, backfill=is_late), True) for due in due_times]
     if left_out is None:
         return fires
+
     if not fires:
         fires = [(replace(blank, due_at=left_out.last), False)]
     # A schedule that is faster than this scheduler skips times at every check.

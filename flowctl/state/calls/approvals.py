@@ -133,10 +133,12 @@ class Approvals(Repository):
         records = {id_: rest for id_, *rest in select(database, fields, *where)}
         held = select(database, [HeldCallRow.call_id], HeldCallRow.call_id.in_(ids), IS_OPEN)
         decisions = _decisions(database, ids)
+
         for request in requests:
             call = request.record
             unrecorded = (CallStatus.QUEUED, call.attempt, None, 0)
             status, attempt, received_at, sent = records.get(call.id, unrecorded)
+
             # The message repeats an attempt that has ended.
             is_over = attempt > call.attempt or (
                 attempt == call.attempt and status is CallStatus.RETRYING
@@ -354,10 +356,12 @@ def _hold(database: Database, requests: Sequence[ApprovalRequest]) -> None:
         due_at = call.due_at and now + (call.due_at - call.since)
         held.append((structs.replace(call, since=now, due_at=due_at), 0))
         rows.append(call_row(database, request.record, given.text, given.type))
+
     _forget_earlier_decisions(database, [call for call, _ in held])
     insert_held(database, held)
     for chunk in chunks_by_size(rows, WITH_INPUT.index("input")):
         upsert(database, "call", WITH_INPUT, chunk, OUTCOME)
     put(database, [(request.record.id, sent) for request in requests for sent in request.outgoing])
+
     names = [(call.socket, call.partition) for call, _ in held if call.partition]
     event_matching.match(database, names)

@@ -239,5 +239,6 @@ def note_interruptions(database: Database, *where: Any) -> int:
         )
         for call_id, run_id, network, worker in select(database, fields, _IS_RUNNING, *where)
     ]
+
     write_events(database, events)
     return len(events)

@@ -68,6 +68,7 @@ class CallRates(Repository):
         total_seconds = fn.COALESCE(fn.SUM(CallRow.duration), 0.0)
         first = fn.MIN(ended).coerce(False)
         query = CallRow.select(*keys, fn.COUNT(SQL("*")), total_seconds, first)
+
         in_period = [
             CallRow.at >= (received_since or since - _RECEIVED_BEFORE),
             ended >= micros(since),
@@ -75,6 +76,7 @@ class CallRates(Repository):
         if until is not None:
             in_period += [CallRow.at <= until, ended <= micros(until)]
         where = [CallRow.network == network, *in_period, NOT_RELAY]
+
         return [
             InputRate(
                 socket=socket,
@@ -110,6 +112,7 @@ class CallRates(Repository):
         """Return end, socket and JSON result of the latest calls with short ones, oldest first."""
         is_recent = CallRow.processor == processor, CallRow.at >= since
         since = self._start_of_newest(_SEARCHED_FOR_SHORT * limit, *is_recent) or since
+
         query = (
             CallRow.select(CallRow.finished_at, CallRow.socket, ResultRow.body)
             .join(ResultRow, on=(ResultRow.call_id == CallRow.id))
@@ -125,4 +128,5 @@ class CallRates(Repository):
             .order_by(CallRow.at.desc())
             .limit(limit)
         )
+
         return [(at, socket, bytes(body)) for at, socket, body in self.database.rows(query)][::-1]

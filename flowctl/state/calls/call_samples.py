@@ -73,6 +73,7 @@ class CallSamples(Repository):
             CallRow.network, CallRow.socket, CallRow.status, CallRow.duration, micros
         ).where(CallRow.processor == processor_of(socket))
         latest = latest.order_by(CallRow.at.desc()).limit(MOST_READ)
+
         maxima = latest.select_from(
             fn.MAX(latest.c.micros), fn.MAX(latest.c.micros / latest.c.duration)
         ).where(
@@ -81,9 +82,11 @@ class CallSamples(Repository):
             latest.c.status == "finished",
             latest.c.duration > 0,
         )
+
         longest, largest = self.database.rows(maxima)[0]
         if longest is None:
             return None
+
         largest_size = max(1, round(float(largest) / _MICROS))
         return float(longest) / _MICROS * max(1.0, size / largest_size)
 

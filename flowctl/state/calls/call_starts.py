@@ -143,6 +143,7 @@ def mark_recovered(database: Database) -> None:
     networks = {network_of(queue) for queue, spec in sockets if spec.at_most_once}
     if not networks:
         return
+
     now = database.clock.now()
     marks = {_SCHEDULES + network: network for network in networks}
     for run_id, queue in _waiting_runs(database, now):
@@ -153,6 +154,7 @@ def mark_recovered(database: Database) -> None:
             sent_before = now - timedelta(seconds=spec.join.timeout)
             marks |= dict.fromkeys(_runs_in_join(database, queue, sent_before), network_of(queue))
     marks.update(_runs_after_deadline(database, now))
+
     rows = [(key, network, 0, "", micros(now), micros(now)) for key, network in marks.items()]
     insert_rows(database, "call_start", (*_COLUMNS, "recovered_at"), rows, _MARK)
 

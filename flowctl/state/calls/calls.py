@@ -149,15 +149,18 @@ class Calls(Repository):
         where = [*conditions_of(self.database, call_filter), CallRow.socket.contains(".")]
         if cursor:
             where += _after_cursor(call_filter, cursor)
+
         position = fn.STRPOS if self.database.driver.has_procedures else fn.INSTR
         has_text = reduce(or_, [position(CallRow.input, text) > 0 for text in texts])
         is_unreadable = (CallRow.input_type == "") | CallRow.input_type.startswith("base64;")
         has_reference = position(CallRow.input, MARK.decode()) > 0
         found = Case(None, [(is_unreadable, None), (has_text, 1), (has_reference, None)], 0)
+
         query = CallRow.select(CallRow.id, found, SQL("at").alias("micros"), CallRow.seq)
         query = query.where(*where).order_by(*_order(call_filter)).limit(call_filter.limit)
         rows = self.database.rows(query)
         page = [(id_, None if flag is None else bool(flag)) for id_, flag, _, _ in rows]
+
         if len(rows) < call_filter.limit:
             return page, None
         *_, at, seq = rows[-1]
@@ -404,6 +407,7 @@ class Calls(Repository):
         build_totals = partial(_totals_by_run, counted, in_runs)
         totals = cached_sql(database, ("run totals",), [*counted, in_runs], build_totals)
         rows = database.execute(*totals).fetchall()
+
         # Ranking is slow, and needless for a run with exactly one call without a parent.
         begins = {
             run_id: (network, socket) for run_id, *_, roots, network, socket in rows if roots == 1
@@ -413,6 +417,7 @@ class Calls(Repository):
             build_first = partial(_first_calls, in_others)
             first = cached_sql(database, ("first calls",), [_NEVER, in_others], build_first)
             begins |= {row[0]: row[1:] for row in database.execute(*first).fetchall()}
+
         return [
             RunRow(
                 id=run_id,
@@ -472,6 +477,7 @@ class Calls(Repository):
             .where(*where)
             .order_by(CallRow.at, CallRow.seq)
         )
+
         return [
             (
                 listed_call(row[:call_width]),

@@ -95,6 +95,7 @@ class Cancels(Repository):
         bump_revision(self.database)
         now = self.database.clock.now()
         reopen_left_values(self.database, [call_id])
+
         # A purged message may be restored.
         is_not_purged = ~(SQL(IS_UNRUN) & (CallRow.status == CallStatus.CANCELLED))
         rows = select(self.database, [CallRow.status], CallRow.id == call_id, is_not_purged)
@@ -102,12 +103,14 @@ class Cancels(Repository):
         status = next((status for (status,) in rows), CallStatus.RECEIVED)
         if status is CallStatus.WAITING and self._end_wait(call_id, now):
             status = CallStatus.QUEUED
+
         if status not in ACTIVE:
             raise Refused(
                 f"call {call_id} is {status}: there is nothing to cancel",
                 remedy=f"use `flowctl cancel --run {call_id}` to cancel its whole run with all "
                 "queued calls",
             )
+
         drop(self.database, keys_to_cancel(self.database, call_id, interrupts=interrupts))
 
     @writing
@@ -195,15 +198,18 @@ class Cancels(Repository):
         canvases = self._lock_canvases(CanvasRow.id.in_(ids))
         bump_revision(self.database)  # after the locks of the canvases, as in a commit
         reopen_left_values(self.database, ids)
+
         in_scope = [in_run, *self._outside_of_clean_up(run_id)]
         values = self._delete_join_values(CallRow.select(CallRow.id).where(*in_scope))
         drop(self.database, [run_id])
+
         rows = CanvasRows(self.database)
         trees = rows.trees(canvases).values()
         outermost = {tree.id for tree in trees if not (tree.nest or tree.cleans_up)}
         kept_canvases = close_for_handlers(rows, canvases)
         rows.forget(sorted(set(canvases) - kept_canvases))
         self._end_waiting(in_scope, kept_canvases)
+
         active_calls = CallRow.select(CallRow.id).where(in_run, CallRow.status.in_(list(ACTIVE)))
         calls = len(self.database.rows(active_calls))
         had_succeeded = bool(outermost) and _succeeded(rows, outermost & kept_canvases) == outermost
@@ -214,6 +220,7 @@ class Cancels(Repository):
             canvases=len(canvases),
             had_succeeded=had_succeeded,
         )
+
         self._write_event(cancelled)
         return cancelled
 

@@ -137,6 +137,7 @@ class Canvases:
         columns = ("id", "failed", "canvas", "outer_step")
         written = upsert(self._database, "canvas", columns, rows, KEEP_ROW)
         self._created = {id_: tree for id_, tree in trees.items() if id_ in written}
+
         accepted = []
         sent_at = {}
         for outcome in batch:
@@ -146,6 +147,7 @@ class Canvases:
             if outcome.launch and _starts_in_closed_part(outcome.launch.canvas, outer):
                 self._cancel_launch(outcome, outcome.launch.canvas)
             accepted.append(outcome)
+
         if not sent_at:
             return accepted, set()
         is_waiting = [CallRow.id.in_(sorted(sent_at)), CallRow.status == CallStatus.WAITING]
@@ -258,18 +260,21 @@ class Canvases:
             if (canvas := locked.get(step.pointer.canvas))
             and (end := self._effective_end(canvas, step))
         ]
+
         # First, so that the other steps of this commit start nothing in the closed parts.
         Closing(self.rows, WITH_OUTER).after_final_failures(
             (locked[step.pointer.canvas], step.pointer.path, _has_failed_with(step, BY_USER.type))
             for step in steps
             if _is_final(locked[step.pointer.canvas], step)
         )
+
         dropped = defaultdict[str, list[CallId]](list)
         for step in steps:
             canvas = locked[step.pointer.canvas]
             if kind := _closing_that_dropped(canvas, step):
                 dropped[kind].append(step.call)
             self._apply_step(changes, canvas, step)
+
         for kind, ids in dropped.items():
             self._explain_dropped(ids, REASONS[kind])
 
@@ -296,15 +301,18 @@ class Canvases:
             and _has_failed_with(step, PURGED, REMOVED, *BROKER_REASONS)
         ):
             returning_steps.note(self._database, canvas.tree.run_id)
+
         part = part_of(canvas.tree.program, pointer.path)
         if part and self.rows.has_ended(pointer.canvas, part):
             return False
+
         is_cancelled = canvas.closed.get("") in FROM_OUTSIDE
         if _has_failed_with(step, REMOVED) and pointer.is_handler and is_cancelled:
             return False  # the canvas would end as cancelled, as if its handler had run
         if _has_failed_with(step, REMOVED) and _is_in_caught_part(canvas, step):
             # Its message stays, and may be given to another task.
             return canvas.is_closed_at(pointer.path)
+
         if pointer.is_caught and _has_failed_with(step, PURGED, *BROKER_REASONS):
             Closing(self.rows, WITH_OUTER).drop_step(canvas, pointer.path)
         return True
@@ -313,6 +321,7 @@ class Canvases:
         tree = canvas.tree
         path = step.pointer.path
         changes.touch(tree, path, step.owner)
+
         item = omitted_item(tree.program, path) if _has_failed_with(step, BY_USER.type) else None
         if item and not canvas.is_closed_at(item):
             self.rows.end_patterns(tree.id, item, CallStatus.CANCELLED, changes.now)
@@ -344,6 +353,7 @@ class Canvases:
         """Complete full lists until none leads to another."""
         if changes.nodes or changes.held:
             self._write_nodes(changes)
+
         while changes.arrivals:
             arrivals = changes.arrivals
             changes.arrivals = defaultdict(list)
@@ -355,6 +365,7 @@ class Canvases:
                 moves = complete_list(tree.program, path, value)
                 changes.follow(tree, moves, last.cause, last.owner)
             self._write_nodes(changes)
+
         for started in changes.lists:
             self._parts.start(*started)
 

@@ -70,10 +70,12 @@ class Deadlines(Repository):
                 outer |= {id_: read_pointer(text) for id_, text in rows}
                 for id_, path, due in self._in_canvases(some):
                     deadlines[id_][path] = due
+
             for id_, step in steps.items():
                 for path, due in deadlines[step.canvas].items():
                     if step.path[: len(path)] == path:
                         earliest[id_] = min(due, earliest.get(id_, due))
+
             steps = {id_: up for id_, step in steps.items() if (up := outer.get(step.canvas))}
         return earliest
 

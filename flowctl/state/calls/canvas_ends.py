@@ -105,6 +105,7 @@ class CanvasEnds:
         """
         if canvas.keeps_place:
             free_unless_needed(self._rows, [canvas.id])
+
         recorded = without_large_input(failure)
         error = hide_links(error_of(recorded))[:500]
         is_waiting = [CallRow.id == canvas.id, CallRow.status == CallStatus.WAITING]
@@ -121,14 +122,17 @@ class CanvasEnds:
             # Its call had ended before, but a restored step has reopened the patterns around it.
             self._rows.end_patterns(canvas.id, (), CallStatus.CANCELLED, self._now)
             return
+
         status = CallStatus.FAILED if failure.is_of_step else CallStatus.CANCELLED
         self._rows.end_patterns(canvas.id, (), status, self._now)
         is_caught = (pointer := canvas.outer_pointer) is not None and pointer.is_caught
         if not (failure.is_of_step or is_caught):
             write_events(self._database, [self._failure_event(canvas, error)])
+
         self._changes.answers.append(complaint_of(canvas, recorded))
         if outputs := self._pass_on_failure(canvas, failure, cause, owner):
             self._update(canvas, outputs=CallRow.outputs + outputs)
+
         # Otherwise the retry of a handler would continue a canvas that was omitted.
         if is_caught or (canvas.is_tolerated and canvas.has_handlers):
             self._rows.forget([canvas.id])
@@ -141,6 +145,7 @@ class CanvasEnds:
             of_step = structs.replace(failure, step=failure.step or canvas.id)
             self._changes.steps.append(StepEnd(pointer, canvas.id, owner, of_step))
             return 0
+
         if exits := self._exits(canvas):
             task_input = self._input(canvas) if exits.of_kind(PlugKind.ERROR) else None
             aftermath = composition_ends.after_failed_step(
@@ -149,8 +154,10 @@ class CanvasEnds:
             call = composition_ends.task_call(exits, canvas, CallStatus.FAILED, self._now)
             write_events(self._database, aftermath.events(call))
             return self._send(aftermath, owner)
+
         if not canvas.exit:
             return 0
+
         if canvas.is_returned:  # its task was removed, and reports the failure if it returns
             failure = with_task_input(failure, self._input(canvas))
         earlier = reports_of(self._database, canvas, CallStatus.SUPERSEDED)
@@ -243,10 +250,12 @@ def _read_exits(database: Database, former_queue: QueueName) -> Exits | None:
     processors = select(database, [ProcessorRow.spec], *is_processor)
     if not (processors and select(database, [SocketRow.name], SocketRow.queue == queue)):
         return None
+
     plugs = flow_queries.plugs(database, PlugRow.network == network, PlugRow.source == socket)
     plugs += network_links.from_network(database, network)
     # The column `source` of a plug from another network has its target.
     plugs = [plug for plug in plugs if plug.spec.source == socket]
+
     [(spec,)] = processors
     return Exits(
         queue=queue,

@@ -144,15 +144,18 @@ class CanvasFailures:
         )
         if not deleted or has_final_failure(canvas):  # its error plugs get that only once
             return []
+
         if not (canvas.closed or self._rows.has_failure(tree.id, ())):
             canvas.has_failures = False
             self._rows.save(canvas)
         renew_deadlines(self._rows, tree, paths)
+
         patterns = {node_id(tree.id, near) for path in paths for near in around(path)}
         has_ended = CallRow.status.in_([CallStatus.CANCELLED, CallStatus.FAILED])
         for some in chunks(sorted(patterns)):
             where = [CallRow.id.in_(some), has_ended]
             record_reopened(self._database, where, CallStatus.WAITING, duration=None)
+
         has_failed = [CallRow.id == tree.id, CallRow.status == CallStatus.FAILED]
         if not record_reopened(self._database, has_failed, CallStatus.WAITING):
             return []

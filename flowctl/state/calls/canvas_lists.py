@@ -73,13 +73,16 @@ class CanvasLists:
             if arrived < total:
                 values = self._fit(canvas, arrivals[canvas], total)
                 (whole if not arrived and len(values) == total else partial)[canvas] = values
+
         stored = self._store(path, partial)
         self._count(path, whole | stored)
+
         completed = [
             canvas
             for canvas, arrived, total in nodes
             if canvas in stored and arrived + len(stored[canvas]) == total
         ]
+
         bodies = {canvas: [value.body for value in values] for canvas, values in whole.items()}
         return bodies | self._take(path, completed) if completed else bodies
 

@@ -69,6 +69,7 @@ class FailedParts:
             for part in parts_around(tree.program, path)
             if self._ends_separately(part)
         }
+
         for part in sorted(last_touched, key=len, reverse=True):
             if not self._has_only_failures(part, last_touched[part]):
                 continue
@@ -79,6 +80,7 @@ class FailedParts:
                 self._ends.end_cancelled(tree, owner)
             else:
                 self._fail(owner)
+
         if self._forgotten:
             self._save_without_forgotten()
 
@@ -110,9 +112,11 @@ class FailedParts:
         around = [path_text(touched[:depth]) for depth in range(len(part), len(touched))]
         if not around:
             return False
+
         is_long = [row.canvas == id_, row.path.in_(around), row.total > _LAST_BRANCHES]
         is_incomplete = row.arrived < row.total
         lists = select(self._rows.database, [row.path, row.total], *is_long, is_incomplete)
+
         branches = (
             (*(read_path(text) or ()), index)
             for text, total in lists
@@ -139,11 +143,13 @@ class FailedParts:
             failure = self._missed_deadline(part) if kind == AFTER_DEADLINE else REASONS[kind]
             failure = structs.replace(failure, call_id=cause, run_id=self._tree.run_id)
             return _PartFailure(cause, failure)
+
         row = CanvasFailureRow
         where = inside(row, self._tree.id, part)
         order = [row.path] if closing is None else [row.path != closing, row.path]
         fields = (row.path, row.call_id, row.failure)
         [(path, cause, failure)] = select(self._rows.database, fields, *where, order=order, limit=1)
+
         is_of_guard = isinstance(at(self._tree.program, read_path(path) or ()), Guard)
         return _PartFailure(cause, failure, is_of_guard and failure.reason != BY_USER.type)
 

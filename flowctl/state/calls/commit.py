@@ -116,16 +116,19 @@ class Recorder(Repository):
     ) -> None:
         """Record running calls, and the inputs of some; a call with an outcome keeps it."""
         by_id = {call.id: call for call in calls}
+
         # Their worker died, and they run again: the start of these attempts has an event.
         is_running = [CallRow.id.in_(list(by_id)), CallRow.status == CallStatus.RUNNING]
         earlier = select(self.database, [CallRow.id, CallRow.attempt, CallRow.worker], *is_running)
         resumed = {(id_, attempt) for id_, attempt, _ in earlier}
         if taken_over := [id_ for id_, _, worker in earlier if worker != by_id[id_].worker]:
             note_interruptions(self.database, CallRow.id.in_(taken_over))
+
         written = [by_id[CallId(id_)] for id_ in sorted(write_calls(self.database, by_id.values()))]
         starts = [Finished(call=call) for call in written if (call.id, call.attempt) not in resumed]
         rows = {start.call.id: call_row(self.database, start.call) for start in starts}
         write_events(self.database, _events(self.database, starts, rows, _no_canvas))
+
         with_inputs = [
             call_row(self.database, call, given.text, given.type)
             for call in written
@@ -146,8 +149,10 @@ def known_calls(database: Database, ids: Sequence[str]) -> dict[CallId, Known]:
     is_known = CallRow.status.in_(_KNOWN_STATUSES) | is_reopened_retry | is_launched
     prevents_run = SQL(f"(attempt > 1 OR status || '' = 'failed' OR NOT {IS_UNRUN})")
     where = [CallRow.id.in_(list(ids)), is_known, prevents_run]
+
     rows = select(database, (CallRow.id, CallRow.status, CallRow.attempt, SQL(IS_UNRUN)), *where)
     unsent = load_unsent(database, [row[0] for row in rows])
+
     return {
         id_: Known(
             status=status,
@@ -174,6 +179,7 @@ def _may_be_one_statement(batch: Sequence[Finished], confirmed: Sequence[Outgoin
             or (outcome.pointer and len(batch) > 1)
         ):
             return False
+
         messages += len(outcome.outgoing)
     return messages <= MAX_ONE_STATEMENT
 
@@ -191,6 +197,7 @@ def write_commit(
         close_calls(database, queued)
     if reports := list(filter(_failed_canvas, batch)):
         Canvases(database, cache).supersede_outdated(reports)
+
     if not (any(map(_pointer, batch)) or any(map(_launch, batch))):
         new, won, closed = _write_outcomes(database, batch, _no_canvas)
         committed = Committed(won)
@@ -203,12 +210,14 @@ def write_commit(
         new, won, closed = _write_outcomes(database, accepted, canvases.rows.tree)
         committed = canvases.advance(batch, new, won | repeated)
         count_finished(database, chain(map(_call, new), closed), canvases.finished.elements())
+
     if with_entries := list(filter(_entries, batch)):
         recorded = set(map(id, new))
         with_entries = [
             outcome for outcome in with_entries if id(outcome) in recorded or not outcome.record
         ]
         commit_entries(database, with_entries, committed)
+
     if any(map(_requests, batch)):  # after the locks of canvases, as in a cancellation
         write_requests(database, [*new, *(outcome for outcome in batch if not outcome.record)])
     if any(map(_place, batch)):  # last, since all held calls of the network wait for it
@@ -241,28 +250,34 @@ def _write_outcomes(
             tracked.setdefault(outcome.call.id, outcome)
         else:
             untracked.append(outcome)
+
     with_delays = {
         id_ for id_, outcome in tracked.items() for message in outcome.outgoing if message.delay
     }
     # If this batch is repeated, its timers may have fired meanwhile.
     timers_stored = _recorded_earlier(database, tracked, with_delays)
+
     rows = _call_rows(database, tracked)
     on_conflict = KEEP_ROW if are_sent_canvases(batch) else OUTCOME
     # Sorted, so that transactions lock the rows in the same order.
     written = upsert(database, "call", WITH_INPUT, sorted(rows.values(), key=_id), on_conflict)
+
     new = winners = list(tracked.values())
     if len(written) < len(tracked):
         won = written | _recorded_earlier(database, tracked, tracked.keys() - written)
         tracked = {id_: outcome for id_, outcome in tracked.items() if id_ in won}
         winners = list(tracked.values())
         new = [outcome for outcome in winners if outcome.call.id in written]
+
     sent_earlier = count_sent_earlier(database, new)
     if senders := list(filter(_sent_calls, (*new, *untracked))):
         record_sent_calls(database, senders)
         write_events(database, started_events(senders, database.clock.now()))
     add_outputs(database, sent_earlier)
+
     _write_results(database, winners)
     write_events(database, _events(database, new, rows, find_canvas))
+
     outgoing = [
         (outcome.call.id, message)
         for outcome in (*winners, *untracked)
@@ -271,6 +286,7 @@ def _write_outcomes(
     ]
     if outgoing:
         put(database, outgoing, recorded={call.id for sender in senders for call in sender.sent})
+
     _delete_dependents(database, winners, untracked)
     closed = _close_untracked(database, untracked) if untracked else []
     return new, set(tracked), closed
@@ -321,14 +337,17 @@ def _delete_dependents(
     """
     if isinstance(database, DeferredWrites):
         return  # the statement writes nothing if one of its calls has a row in `DEPENDENT_TABLES`
+
     tables = non_empty(database, DEPENDENT_TABLES)
     if not tables:
         return
+
     calls = [outcome.call for outcome in (*winners, *untracked)]
     ended = [call.id for call in calls if call.status in TERMINAL]
     if CLAIMS in tables:
         for chunk in chunks([call.id for call in calls]):
             end_claims(database, CallOwnerRow.call_id.in_(chunk))
+
     if "firing" in tables:
         may_return = {
             call.id for call in calls if call.status is CallStatus.FAILED or not call.worker
@@ -360,6 +379,7 @@ def _events(
         if outcome.call.started_at is not None:
             row = rows[outcome.call.id]
             attempts[_origin(row)].append(_attempt(outcome, row, find_canvas))
+
     now = database.clock.now()
     batches = [
         Event(
@@ -373,6 +393,7 @@ def _events(
         )
         for (network, processor, worker, agent), group in attempts.items()
     ]
+
     return batches + [event for outcome in outcomes for event in outcome.events]
 
 
@@ -384,6 +405,7 @@ def _attempt(outcome: Finished, row: Row, find_canvas: canvas_links.FindCanvas) 
     if outcome.launch and outcome.launch.canvas.is_returned:  # its function has finished
         status = CallStatus.FINISHED.value
         finished = started + round((call.duration or 0.0) * 1e6)
+
     return Attempt(
         call.id,
         call.run_id,

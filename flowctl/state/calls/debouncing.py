@@ -179,6 +179,7 @@ def _record_superseded(database: Database, due: Sequence[int], now: int) -> list
     superseded = database.execute(f"SELECT socket, since, successor, message {source}").fetchall()
     if not superseded:
         return []
+
     messages = []
     outcomes = []
     collectors_of = cache(partial(read_collectors, database))
@@ -187,10 +188,12 @@ def _record_superseded(database: Database, due: Sequence[int], now: int) -> list
         message = HeldCallRow.message.python_value(text)
         messages.append(message)
         network, socket = split_queue(queue)
+
         absences: list[Outgoing] = []
         if message.gathers:  # a join may wait for it; the scheduler publishes these
             tickets = _tickets(database, collectors_of(network), queue, message)
             absences = tickets.pass_on(message, ())
+
         call = call_of(
             message,
             network=network,
@@ -205,6 +208,7 @@ def _record_superseded(database: Database, due: Sequence[int], now: int) -> list
         )
         given = keep(shown_input(message, hide_input=hides_input(queue)))
         outcomes.append(Finished(call=call, given=given, outgoing=tuple(absences)))
+
     write_commit(database, outcomes)
     database.execute(f"DELETE {source}")
     return messages

@@ -95,12 +95,15 @@ def find_cancelled(
     keys = _keys_naming(database, complete)
     if not keys:
         return {}
+
     named = [call for call in complete if call.id in keys]
     is_caller = _is_caller(database)  # such an account reads only records and keys
     void = _void_keys(database, named, keys, is_caller=is_caller)
+
     positions = {}
     if confirmed and not is_caller:
         positions = WorkerReports(database).confirmed_positions({call.recipient for call in named})
+
     cancelled = {}
     for call in named:
         rows = [row for row in keys[call.id] if (call.id, row.key) not in void]
@@ -185,6 +188,7 @@ def find_cleaning_up(
     parents: dict[str, str] = {}
     level = {call.id: call for call in calls}
     ids = list(level)
+
     while level:
         looks = [(call.run_id, id_) for id_, call in level.items() if id_ != call.run_id]
         flags |= {} if is_caller else dict(look_up(database, _QUEUED, looks))
@@ -192,11 +196,13 @@ def find_cleaning_up(
             parents[id_] = call.parent
             if pointer := read_pointer(call.canvas):
                 flags[id_] = pointer.cleans_up
+
         runs = {call.parent: call.run_id for id_, call in level.items() if id_ not in flags}
         unread = [Cancellable(id_) for id_ in runs if id_ and id_ not in parents]
         level = {
             call.id: call._replace(run_id=runs[call.id]) for call in _with_records(database, unread)
         }
+
     return {id_ for id_ in ids if _inherited(id_, parents, flags)}
 
 

@@ -69,6 +69,7 @@ def match(database: Database, arrivals: Collection[tuple[QueueName, str]]) -> No
     names = sorted({(*socket_pair(socket), name) for socket, name in arrivals})
     looks = [(socket, name, len(arrivals)) for *sockets, name in names for socket in sockets]
     free = _find_free(database, looks)
+
     now = micros(database.clock.now())
     rows: list[tuple[object, ...]] = []
     for events, waits, name in names:
@@ -78,9 +79,11 @@ def match(database: Database, arrivals: Collection[tuple[QueueName, str]]) -> No
         else:
             all_free = _find_free(database, [(events, name, _ALL), (waits, name, _ALL)])
             pairs = _pair_by_send(database, all_free[events, name], all_free[waits, name])
+
         for event, wait in pairs:
             rows.append((wait, Verdict.RECEIVED.value, "", event, now, "", 0))
             rows.append((event, Verdict.DELIVERED.value, "", wait, now, "", RESERVED))
+
     insert_new(database, "decision", _COLUMNS, rows)
 
 

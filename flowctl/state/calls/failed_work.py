@@ -95,6 +95,7 @@ class FailedWork:
                     f"the key does not start again, because the work of call {work.calls[0]} was "
                     f"replayed; see `flowctl trace {replay_id}`"
                 )
+
         # A later retry of a failed handler would undo the work of the new call.
         obstacles += [
             f"the key does not start again while call {id_}, which cleans up its run, has "
@@ -112,6 +113,7 @@ class FailedWork:
             for id_, run_id, status in rows:
                 if status in TERMINAL:
                     by_run[run_id][id_] = status
+
         states = Runs(self.database).states(by_run)
         works: list[Work] = []
         for run_id, statuses in by_run.items():

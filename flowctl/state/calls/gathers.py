@@ -115,6 +115,7 @@ class _Batch:
         )
         self.fired[last.call.id] = [leaf.value for leaf in used]
         self._counts.forget(last)
+
         values = [
             *(leaf.value for leaf in stored),
             *((arrival.call.id, arrival.slot) for arrival in arrivals),
@@ -123,10 +124,12 @@ class _Batch:
             self.late |= late
         if late or any(leaf.path[1:] for leaf in used):
             self._counts.drop_below(last)
+
         if any(mark == FAILED_HERE for leaf in used for _, _, mark in leaf.path):
             _note_continuation(database, last)
         if last.may_have_failed:
             _supersede_notice(database, last)
+
         # If each position is the index in `argument`, SQL can move the stored values unchanged.
         is_one_each = all(leaf.path[0][0] == number for number, leaf in enumerate(used))
         if stored and is_one_each and not (late or last.is_fork):
@@ -330,12 +333,14 @@ def _complete(leaves: Sequence[_Leaf]) -> list[_Leaf]:
         if len(deeper) < len(subtree) and not failed:
             used += _distinct(subtree) if len(subtree) > 1 else subtree
             continue
+
         branches: defaultdict[int, list[_Leaf]] = defaultdict(list)
         for leaf in failed or subtree:
             branches[leaf.path[depth][0]].append(leaf)
         total = min(leaf.path[depth][1] for leaf in failed or subtree)
         if len(branches) < total or any(index not in branches for index in range(total)):
             return []
+
         pending += [(depth + 1, branches[index]) for index in reversed(range(total))]
     return used
 
@@ -354,10 +359,12 @@ def _end_late(
     """Record that values are not used, and delete those that were stored."""
     if not late:
         return
+
     calls = [fresh[CallId(id_)].call for id_ in late if id_ in fresh]
     write_calls(database, calls)
     close_recorded(database, calls)
     take(database, sorted(late))
+
     absent = {id_ for id_, slot in late.items() if slot.message.content_type == ABSENT}
     for failure, ids in ((SKIPPED, absent), (_NOT_AWAITED, late.keys() - absent)):
         for chunk in chunks(sorted(ids)):

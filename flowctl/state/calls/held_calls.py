@@ -105,8 +105,10 @@ class HeldCalls(Repository):
         keys = [row.socket, row.reason]
         if by_partition:
             keys.append(row.partition)
+
         groups = row.select(number, fn.MIN(row.since).coerce(False), *keys)
         groups = groups.where(*_selection(query)).group_by(*keys)
+
         return [
             HeldCount(
                 socket=socket_queue,
@@ -175,9 +177,11 @@ class HeldCalls(Repository):
         row = HeldCallRow
         now = micros(database.clock.now())
         lock_held(database, [socket])
+
         of_socket = row.socket == socket
         is_lost = row.lease.not_in(leased_ids(database))
         update(database, row, [of_socket, row.reason == RUNNING, is_lost], reason=HoldReason.FAIR)
+
         released = []
         if must_leave:
             leaving = [of_socket, _IS_HELD, is_confirmed(row.call_id)]
@@ -187,6 +191,7 @@ class HeldCalls(Repository):
                 leaving.append(row.limit_partition.not_in(waiting))
             first = select(database, [row.call_id], *leaving, order=[row.seq], limit=_MOST_RELEASED)
             released = release_held(database, [id_ for (id_,) in first])
+
         # The others pass their places to the calls of sockets that share the limit, or remember a
         # rate.
         is_spent = row.reason == ENDED, row.next_start <= now, SQL(f"NOT ({IS_KEPT})")
@@ -308,10 +313,12 @@ def release_held(
         if message.id in in_time:
             message = structs.replace(message, expires=None)
         back.append(Outgoing(queue=target or call.queue, message=message))
+
     if is_decided:
         back = [outgoing.as_repeat() for outgoing in back]
     else:
         _withdraw_approvals(database, calls)
+
     if target == NO_QUEUE:
         return put_back(database, back)
     if target is not None:

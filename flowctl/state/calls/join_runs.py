@@ -45,6 +45,7 @@ def write_across_runs(
         used = fired[arrival.call.id]
         if not (arrival.field and used):
             continue
+
         main = _continuing(used)
         # With the mode `latest`, the run of the last value always continues.
         if arrival.mode == "zip" and main.message.run_id != call.run_id:
@@ -54,6 +55,7 @@ def write_across_runs(
             fired[call.id] = used
             fired[arrival.call.id] = []
         events += _links(database, call, used)
+
     write(database, fresh, fired, spent)
     if started:
         write_calls(database, [call for _, call, _ in started])
@@ -62,6 +64,7 @@ def write_across_runs(
             update(database, CallRow, [CallRow.id.in_(chunk)], outputs=1)
         messages = [(owner, outgoing) for owner, _, outgoing in started]
         put(database, messages, recorded={call.id for _, call, _ in started})
+
     write_events(database, events)
 
 
@@ -86,6 +89,7 @@ def _continuation(last: Call, main: Slot) -> tuple[Call, Outgoing]:
         canvas=value.canvas,
         sent_at=last.received_at,
     )
+
     call = call_of(
         message,
         network=last.network,
@@ -110,6 +114,7 @@ def _links(database: Database, call: Call, used: Sequence[Contribution]) -> list
         network=call.network,
         run_id=call.run_id,
     )
+
     events = []
     for value_id, slot in used:
         if (run_id := slot.message.run_id) != call.run_id:

@@ -108,8 +108,10 @@ def write(
     used = {call for values in fired.values() for call, _ in values} | spent
     stored = [arrival for call, arrival in fresh.items() if call not in spent]
     take(database, sorted(spent - fresh.keys()))
+
     rows = [_row(new.slot) | {"call_id": new.call.id, "field": new.field} for new in stored]
     insert_many(database, SlotRow, rows)
+
     rows = [
         _row(slot) | {"call_id": call, "position": position}
         for call, values in fired.items()
@@ -117,6 +119,7 @@ def write(
         if owner not in moved
     ]
     insert_many(database, FiringRow, rows)
+
     now = database.clock.now()
     calls = [
         _waiting_record(arrival.call, fired[id_], id_ in used, now)

@@ -248,17 +248,21 @@ class Joins(Repository):
         rows = self.database.rows(query.order_by(SlotRow.seq).limit(1))
         if not rows:
             return None
+
         message, at = rows[0]
         tickets = [gather for gather in message.gathers if key.endswith(f":{gather.call_id}")]
         # Earlier releases do not store it.
         total = total or max((gather.total for gather in tickets), default=0)
+
         if total == UNKNOWN_TOTAL:
             return Gathering(socket=socket, key=key, arrived=arrived, total=None, oldest_at=at)
+
         if any(
             _is_of_stream(message, ticket) for ticket in tickets
         ):  # its end has the last position
             arrived = max(0, arrived - 1)
             total -= 1
+
         return Gathering(
             socket=socket, key=key, arrived=arrived, total=max(arrived, total), oldest_at=at
         )
@@ -346,9 +350,11 @@ def take_expired(database: Database, calls: Sequence[str]) -> list[ExpiredValue]
     rows = look_up(
         database, _JOIN_OF_CALL, looks
     )  # again: a worker may have used some before the lock
+
     due = set(calls)
     fields = {(socket, key): field for socket, key, _, field in rows}
     most = Counter((socket, key) for socket, key, *_ in rows)
+
     waiting: Queues = {join_key: defaultdict(deque) for join_key in most}
     limits = [
         (*join_key, name, most[join_key])
@@ -358,16 +364,19 @@ def take_expired(database: Database, calls: Sequence[str]) -> list[ExpiredValue]
     ]
     for call, slot in _first(database, limits):
         waiting[slot.socket, slot.key][slot.argument].append((call, slot))
+
     taken: dict[str, ExpiredValue] = {}
     for join_key, queues in waiting.items():
         while any(queue and queue[0][0] in due for queue in queues.values()):
             present = frozenset(name for name, queue in queues.items() if queue)
             for call, slot in (queues[name].popleft() for name in sorted(present)):
                 taken[call] = ExpiredValue(slot=slot, field=fields[join_key], present=present)
+
     take(database, sorted(taken))
     for socket, key in waiting:
         if key and not key.startswith(FIELD_KEY) and not _arguments(database, (socket, key)):
             gathers.forget_progress(database, socket, key)
+
     unused = set(look_up(database, _WAITING, [(call,) for call in taken]))
     return [value for call, value in taken.items() if (call,) in unused]
 
@@ -394,17 +403,20 @@ def _complete(arrival: Arrival, waiting: Queues, spent: set[str]) -> list[Contri
     replaces = arrival.mode == "latest"
     queues = waiting[slot.socket, slot.key]
     queue = queues.setdefault(slot.argument, deque())
+
     if replaces:
         spent.update(call for call, _ in queue)
         queue.clear()
     queue.append((arrival.call.id, slot))
     if not all(queues.get(name) for name in arrival.needs):
         return []
+
     others = sorted(name for name in queues if queues[name] and name not in arrival.needs)
     names = (
         *arrival.needs,
         *(name for name in others if name in arrival.takes or not arrival.takes),
     )
+
     if replaces:
         return [queues[name][0] for name in names]
     used = [queues[name].popleft() for name in names]
@@ -428,6 +440,7 @@ def _waiting_values(database: Database, arrivals: Iterable[Arrival]) -> Queues:
             replaced.add((*join_key, arrival.slot.argument))
     for join_key in _joins_with_optional(database, names):
         names[join_key].update(_arguments(database, join_key))
+
     waiting: Queues = {join_key: {} for join_key in names}
     limits = [
         (*join_key, name, _ALL if (*join_key, name) in replaced else most[join_key])

@@ -128,6 +128,7 @@ def in_inner_partitions(database: Database, calls: Sequence[HeldCall]) -> list[H
     steps = [call for call in calls if call.message.canvas and call.reason is HoldReason.LIMIT]
     looks = {(call.limit_name, call.limit_partition) for call in steps}
     keeping_runs = set(look_up(database, _RUNS_IN_PARTITION, sorted(looks)))
+
     partitions: dict[tuple[str, _Kept], str] = {}
     moved = []
     for call in calls:
@@ -136,6 +137,7 @@ def in_inner_partitions(database: Database, calls: Sequence[HeldCall]) -> list[H
         if pointer is None or (*needed, call.message.run_id) not in keeping_runs:
             moved.append(call)
             continue
+
         key = pointer.canvas, needed
         if key not in partitions:
             partitions[key] = _partition_inside(database, *key)
@@ -196,6 +198,7 @@ def _can_be_retried(rows: CanvasRows, failed: LockedCanvas) -> bool:
         id_ = canvas.tree.id
         if _is_over(database, id_):
             continue
+
         for text, cause in select(database, fields, CanvasFailureRow.canvas == id_):
             path = read_path(text) or ()
             is_passed_on = isinstance(at(canvas.tree.program, path), Guard)

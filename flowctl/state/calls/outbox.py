@@ -104,14 +104,17 @@ class Outbox(Repository):
         plain = [(sent.message.id,) for sent in sender.outgoing if not sent.message.keyed]
         recorded = look_up(self.database, _PARENT, plain)
         known = {id_ for id_, parent in recorded if parent == parents[id_]}
+
         new = structs.replace(
             sender,
             sent=tuple(call for call in sender.sent if call.id not in known),
             outgoing=tuple(sent for sent in sender.outgoing if sent.message.id not in known),
         )
+
         sent_calls.record_sent_calls(self.database, [new])
         if new.events:
             write_events(self.database, new.events)
+
         messages = [(sender.call.id, outgoing) for outgoing in new.outgoing]
         put(self.database, messages, recorded={call.id for call in new.sent})
         return list(new.outgoing)

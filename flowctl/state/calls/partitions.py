@@ -385,6 +385,7 @@ def _insert_calls(
     }
     places = read_places(database, limits, now)
     free = spare_places(database, limits, places, now)
+
     to_fill = {}
     overtaking_ranks: dict[Partition, int] = {}
     for rank, index in sorted((rank_of(call.message.priority), index) for index, call in limited):
@@ -400,6 +401,7 @@ def _insert_calls(
             to_fill[partition] = limits[partition]
         elif partition in free:  # the call that got the place may be a repeat, which is not written
             to_fill[partition] = limits[partition]
+
     _insert_with_turns(database, sockets, calls)
     overtake(database, overtaking_ranks, now)
     fill_places(database, to_fill, active, now)
@@ -535,6 +537,7 @@ def _use_rates(
             partition = row.limit_name, row.limit_partition
             limits[partition] = limit
             calls.setdefault(partition, []).append(row.seq)
+
     places = read_places(database, limits, now)
     last = []
     early = []
@@ -545,6 +548,7 @@ def _use_rates(
         if starts:
             last.append((rows[starts - 1], due_at))
         early += [(seq, due_at) for seq in rows[starts:]]
+
     set_numbers(database, "next_start = new.column2, due_at = new.column2", last)
     waits = "reason = 'retry', partition = limit_partition, due_at = new.column2"
     set_numbers(database, waits, early)
@@ -557,6 +561,7 @@ def _lease_calls(
     """Mark calls as running under a lease, and return them in this order."""
     if not (order := [*expired, *chosen]):
         return []
+
     is_selected = seq_in(database, order)
     columns = "seq, socket, queue, starts, message"
     running = f"reason = 'running', starts = starts + 1, lease = {database.driver.parameter}"
@@ -566,8 +571,10 @@ def _lease_calls(
     else:  # SQLite before 3.35 has no RETURNING
         database.execute(update, [lease])
         rows = database.execute(f"SELECT {columns} FROM held_call WHERE {is_selected}").fetchall()
+
     limits = {socket: spec.limit for socket, spec in sockets.items() if spec.limit}
     single = {name for name, limit in limits.items() if limit.concurrency == 1 and not limit.rate}
+
     decode = HeldCallRow.message.python_value
     expired_rows = set(expired)
     calls = {

@@ -214,12 +214,14 @@ def _first_waiting(
     # For a limit that is a parameter, Postgres would plan to read a tenth of the rows.
     query = f"{_WAITING_FOR_PLACE} LIMIT {most}"
     looks: list[Row] = [(*partition, "") for partition in partitions]
+
     while looks:
         socket_of_round: dict[Partition, str] = {}
         for call in sorted(map(_Waiting._make, look_up(database, query, looks)), key=_BY_SOCKET):
             partition = call.limit_name, call.limit_partition
             if socket_of_round.setdefault(partition, call.socket) == call.socket:
                 waiting.setdefault(partition, []).append(call)
+
         # A limit that is named after its socket has no other sockets.
         looks = [
             (name, value, socket)
@@ -350,10 +352,12 @@ def return_places(database: Database, limits: Limits, retries: Sequence[int], no
     """
     if not retries:
         return
+
     fields = columns(HeldCallRow, _Waiting._fields)
     rows = select(database, fields, among(database, HeldCallRow.seq, retries))
     places = read_places(database, limits, now)
     free = Counter(_free(limits, places, now))
+
     chosen = []
     left = []
     for call in sorted(map(_Waiting._make, rows), key=_BY_RANK):
@@ -363,6 +367,7 @@ def return_places(database: Database, limits: Limits, retries: Sequence[int], no
             chosen.append(call)
         else:
             left.append((call.seq, call.limit_partition))
+
     _give_places(database, chosen, places)
     _put_first(database, left)
 
@@ -444,6 +449,7 @@ def _keep_for_retry(database: Database, place: LimitPlace, retry: Outgoing) -> N
     if is_held or not (next_starts := select(database, [row.next_start], *is_running_row)):
         put(database, [(message.id, retry.as_repeat())])  # another worker has taken the place
         return
+
     due_at = max(micros(server_time(database) + timedelta(seconds=retry.delay)), next_starts[0][0])
     update(
         database,

@@ -230,6 +230,7 @@ def _with_positions(calls: Sequence[Call]) -> list[Call]:
     without_position = {call.id: call for call in filter(_may_lack_position, calls)}
     if not any(has_socket(call.socket) for call in without_position.values()):
         return list(calls)
+
     parents = {call.parent for call in without_position.values()}
     roots = (call for call in calls if has_socket(call.socket) or not call.parent)
     pointers = {
@@ -238,6 +239,7 @@ def _with_positions(calls: Sequence[Call]) -> list[Call]:
         if root.id in parents
         for step, path in _steps_of_root(root, without_position)
     }
+
     return [
         structs.replace(call, canvas=pointers[call.id]) if call.id in pointers else call
         for call in calls
@@ -477,6 +479,7 @@ class PreviousRuns:
             return self._presumed_report(run, sender, exit_)
         if sender.id in run.canvases or node_id(sender.id, (0,)) in run.known:
             return self._presumed_report(run, sender, socket)
+
         plugs = self._wiring.plugs[socket]
         if sender.status == CallStatus.FINISHED:
             plugs = [plug for plug in plugs if plug.spec.kind is not PlugKind.ERROR]
@@ -486,6 +489,7 @@ class PreviousRuns:
         # Outputs for these stay missing, so a plug with one output counts as done.
         if any(self._wiring.is_untracked(plug.queue) for plug in plugs):
             plugs = unused
+
         ordered = dict.fromkeys(plug.queue for plug in (*unused, *plugs))
         queues = [queue for queue in ordered if self._may_wait(queue, sender.at)]
         # The records do not tell which plugs the outputs have taken.
@@ -529,11 +533,13 @@ class _StoredRun:
         self.records = {record.id: record for record in records}
         self.active_at = max((record.at for record in records), default=0)
         self.has_present_steps = any(record.canvas for record in records)
+
         self.outputs = defaultdict[str, list[_Record]](list)
         """The records by their parents."""
         for record in records:
             if not record.replays:
                 self.outputs[record.parent].append(record)
+
         self.known = set(self.records)
         """The calls that have a record or a row."""
         self.rows = defaultdict[str, list[SentCall]](list)
@@ -542,6 +548,7 @@ class _StoredRun:
             if sent.id not in self.known:
                 self.known.add(sent.id)
                 self.rows[sent.parent].append(sent)
+
         open_statuses = (CallStatus.WAITING, CallStatus.FAILED)
         roots = [record.id for record in records if record.status in open_statuses]
         self.canvases = {canvas.id: canvas for canvas in OpenCanvases(database).find(roots)}

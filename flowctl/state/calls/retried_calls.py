@@ -254,6 +254,7 @@ class RetriedCalls(Repository):
     def _reopen(self, /, ids: Sequence[str], condition: Any, **values: Any) -> int:
         failed: list[Any] = [CallRow.id.in_(list(ids)), condition]
         fields = (CallRow.id, CallRow.network, CallRow.run_id, CallRow.error)
+
         now = self.database.clock.now()
         write_events(
             self.database,
@@ -271,7 +272,9 @@ class RetriedCalls(Repository):
                 for id_, network, run_id, error in select(self.database, fields, *failed)
             ],
         )
+
         count = record_reopened(self.database, failed, CallStatus.QUEUED, **values)
+
         # A duplicate of a failed step may move, as during a renaming, but does not run again.
         has_ended = CallRow.status.in_([CallStatus.FAILED, CallStatus.CANCELLED])
         rows = select(self.database, [CallRow.id], CallRow.id.in_(list(ids)), has_ended)

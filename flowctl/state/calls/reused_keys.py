@@ -84,11 +84,13 @@ class ReusedKeys(Repository):
                 unstarted.remove(id_)
             elif status == CallStatus.CANCELLED:
                 ended.add(id_)
+
         open_calls = (Cancellable(id_, recipient) for id_ in unstarted - ended)
         cancelled = {
             *find_cancelled(database, open_calls, confirmed=confirmed),
             *find_cancelled(database, (Cancellable(id_, recipient) for id_ in ended)),
         }
+
         if cancelled:
             # The run of an event may be cancelled after a wait has received the event.
             cancelled -= find_delivered(database, cancelled)
@@ -111,6 +113,7 @@ class ReusedKeys(Repository):
             sent.id: [micros(cancelled[sent.id].at)] if sent.id in cancelled else []
             for sent in messages
         }
+
         present = self.present(network, list(ends))
         for id_, status, finished_at in look_up(self.database, _END, [(id_,) for id_ in ends]):
             is_released = present[id_] != id_
@@ -118,6 +121,7 @@ class ReusedKeys(Repository):
                 ends[id_].append(finished_at)
             elif status in TERMINAL:  # it has run, and only the rest of its run was cancelled
                 ends[id_] = []
+
         return [
             sent
             for sent in messages

@@ -152,11 +152,13 @@ class RunBranches(Repository):
             SQL(f"substr(error, 1, {len(OMITTED) + 1}) = '{OMITTED}:'"),
             has_caught_failure(),
         )
+
         longest_wait = fn.MAX(call.started_at - call.sent_at).coerce(False)
         query = call.select(
             fn.MIN(call.id), fn.COUNT(SQL("*")), fn.SUM(call.duration), longest_wait
         )
         query = query.where(call.run_id == run_id, previous_release.NOT_RELAY).group_by(*keys)
+
         return {
             id_: AlikeCalls(number, seconds, None if wait is None else max(0.0, wait / 1e6))
             for id_, number, seconds, wait in self.database.rows(query)

@@ -106,6 +106,7 @@ class RunSearch(Repository):
             (QueuedCallRow.call_id, QueuedCallRow.queue, QueuedCallRow.run_id, SQL("1 = 1")),
             (TimerRow.message_id, TimerRow.queue, TimerRow.due_at, TimerRow.in_trash == 0),
         )
+
         run_ids: dict[RunId, None] = {}
         for call_id, queue, order, is_waiting in sources:
             table = call_id.model
@@ -114,6 +115,7 @@ class RunSearch(Repository):
             query = table.select(call_id).where(*where, *_in_network(queue, network))
             rows = self.database.rows(query.order_by(order).limit(limit))
             run_ids |= {run_id: None for (run_id,) in rows}
+
         return list(run_ids)[:limit]
 
     @snapshot
@@ -148,14 +150,17 @@ class RunSearch(Repository):
         tag = RunTagRow
         history = name_changes.history(database)
         names = {queue, *(span.name for span in history.spans(queue))}
+
         where = [tag.at <= database.clock.now(), *runs_tagged(database, selector, tag.run_id)]
         if not selector:
             last = tag.select(tag.at).where(*where).order_by(tag.at.desc()).offset(searched)
             where += [tag.at >= at for (at,) in database.rows(last.limit(1))]
+
         # With EXISTS, Postgres may read all calls.
         record = CallRow.select(SQL("1")).where(CallRow.id == tag.run_id)
         where.append(tag.network.concat(".").concat(tag.socket).in_(sorted(names)))
         where.append(fn.COALESCE(record, 0) == 0)
+
         query = tag.select(tag.run_id, tag.network, tag.socket, tag.at, tag.call_id).distinct()
         rows = database.rows(query.where(*where).order_by(tag.at.desc()).limit(limit))
         return [
@@ -275,6 +280,7 @@ class _Candidates:
         within = self._within
         first = CallRow.alias("first")
         began = fn.COALESCE(first.sent_at, first.at)
+
         where = []
         if within.socket and not within.network:
             where.append(first.socket == within.socket)
@@ -285,10 +291,12 @@ class _Candidates:
                 *(span.name for span in name_changes.history(self._database).spans(queue)),
             }
             where.append(first.network.concat(".").concat(first.socket).in_(sorted(names)))
+
         if within.since:
             where.append(began >= micros(within.since))
         if within.until:
             where.append(began < micros(within.until))
+
         if not where:
             return []
         differs = first.select(SQL("1")).where(first.id == run_id, ~reduce(and_, where))

@@ -259,6 +259,7 @@ class Runs(Repository):
         most = len(names) * _OPEN_CALLS_PER_SCHEDULE
         if most <= FEW_OPEN_CALLS:
             return {name: self.open_scheduled(name, newest) for name in names}
+
         database = self.database.unlimited
         opened = look_up(database, _OPEN_RUNS, [(most,)])
         if len(opened) >= most:
@@ -267,6 +268,7 @@ class Runs(Repository):
             opened = look_up(
                 database, "SELECT call_id, socket FROM fire WHERE call_id = {0}", run_ids
             )
+
         previous = PreviousRuns(self.database)
         found = {name: [] if id_in(name) else previous.last_scheduled(name) for name in names}
         for run_id, name in dict.fromkeys(map(tuple, opened)):
@@ -337,9 +339,11 @@ class _StateReader:
             if is_composition:
                 counts["compositions"] += count
                 continue
+
             status = refine(OF_OPEN_RECORD[CallStatus(recorded)], held_for, has_timer=has_timer)
             if is_decided:  # it stays held until the scheduler releases it
                 status = RunStatus.QUEUED
+
             is_delayed_send = status is RunStatus.DELAYED and bool(is_sent_by_task)
             calls = OpenCalls(
                 status=status,
@@ -382,11 +386,13 @@ class _StateReader:
         unsuccessful = [
             _Unsuccessful(*row) for row in look_up(self._database, _UNSUCCESSFUL, run_keys)
         ]
+
         ids = [(call.id,) for call in unsuccessful]
         retries = set(look_up(self._database, _RETRIES, ids))
         events = look_up(self._database, _EVENTS, ids)
         # A retry that is queued, untracked or deleted has no record, but the failure has an event.
         sent_again = {call_id for call_id, action, _ in events if action != AWAITED}
+
         # The event has the time at which its call ended, so that of an earlier failure is ignored.
         awaited_ends = {(call_id, at) for call_id, action, at in events if action == AWAITED}
         awaited = [call for call in unsuccessful if (call.id, call.finished_at) in awaited_ends]
@@ -394,6 +400,7 @@ class _StateReader:
         for call in awaited:
             if call.id not in cancelled:
                 self._awaited[call.run_id].append(call.id)
+
         for call in unsuccessful:
             if not (call.is_caught or call.ends_with_composition):
                 self._with_other_losses.add(call.run_id)
@@ -436,6 +443,7 @@ class _StateReader:
             unrecorded=counts["unrecorded"],
             awaited=tuple(sorted(self._awaited[run_id])),
         )
+
         if run_id in self._failed_with_step and state.status is RunStatus.DONE:
             return structs.replace(state, failed=1)  # the record of that step was deleted
         return state
@@ -466,26 +474,31 @@ def _visible_state(run_id: RunId, records: Sequence[Row]) -> RunState:
     unseen_outputs = 0
     caught = 0
     broken = _broken_compositions(records)
+
     for call_id, network, socket, recorded, outputs, fails_with_step, parent, canvas in records:
         status = CallStatus(recorded)
         if status in (CallStatus.FAILED, CallStatus.CANCELLED) and is_in_caught_part(canvas):
             caught += has_socket(socket) and not fails_with_step
         else:
             statuses[status] += 1
+
         if call_id not in broken:
             unseen_outputs += outputs
         if parent and parent not in broken:
             unseen_outputs -= 1
+
         queue = queue_of(network, socket)
         if status not in TERMINAL:
             waits.append(
                 OpenCalls(status=OF_OPEN_RECORD[status], queue=queue, count=1, call=call_id)
             )
+
     if unseen_outputs > 0:
         unseen = OpenCalls(
             status=RunStatus.UNKNOWN, queue=NO_QUEUE, count=unseen_outputs, call=CallId("")
         )
         waits.append(unseen)
+
     return RunState(
         id=run_id,
         finished=statuses[CallStatus.FINISHED],

@@ -53,27 +53,32 @@ def record_sent_calls(database: Database, senders: Sequence[Finished]) -> None:
         _reuse_keys(database, sender)
         for call in sender.sent:
             first.setdefault(call.id, call)
+
     # A client's send with a key and a delay has no record, and must not be overtaken.
     keyed = [
         (sent.message.id,) for sender in senders for sent in sender.outgoing if sent.message.keyed
     ]
     for (call_id,) in look_up(database, _DELAYED, keyed):
         first.pop(call_id, None)
+
     written = write_calls(database, first.values(), FIRST)
     for sender in senders:
         note_sends(database, sender.call.network, sender.further_calls)
         repeats = {
             call.id for call in sender.sent if call.id not in written or first[call.id] is not call
         }
+
         if inputs := _keyed_inputs(sender, {call.id for call in sender.sent} - repeats):
             delay = max(sent.delay for sent in sender.outgoing)
             reused_keys.replace_inputs(database, sender.call.network, inputs, delay)
+
         if not repeats:
             continue
         if sender.may_repeat:
             _send_again(database, sender, repeats)
         else:
             _drop(database, sender, repeats)
+
     _note_senders(database, senders)
 
 
@@ -94,6 +99,7 @@ def _note_senders(database: Database, senders: Sequence[Finished]) -> None:
         if sender.call.status is not CallStatus.QUEUED  # else no call has sent them
         for first in sender.separate_calls
     ]
+
     if events:
         write_events(database, events)
 
@@ -123,17 +129,20 @@ def _drop(database: Database, sender: Finished, repeats: set[CallId]) -> None:
     inputs = _keyed_inputs(sender, repeats)
     first = reused_keys.note_inputs(database, network, inputs)
     with_other_input = [id_ for id_ in first if first[id_].differs(inputs[id_])]
+
     dropped_outputs = sum(bool(call.parent) for call in sender.sent if call.id in repeats)
     # The others have no key, such as the one notice that several failures send to a gather.
     sends = {call.id for call in sender.sent if call.id in repeats and not call.plug}
     sender.sent = tuple(call for call in sender.sent if call.id not in repeats)
     sender.outgoing = tuple(sent for sent in sender.outgoing if sent.message.id not in repeats)
+
     if sends and sender.call.status is not CallStatus.QUEUED:  # else no call has sent them
         reason = "a call with the same key exists"
         dropped = dropped_sends.DroppedSends(
             attempt=sender.call.attempt, count=len(sends), reason=reason
         )
         sender.events += (dropped.event(sender.call, now),)
+
     changed: dict[str, Any] = {"outputs": sender.call.outputs - dropped_outputs}
     warning = _warning(database, sends)
     if with_other_input:
@@ -145,6 +154,7 @@ def _drop(database: Database, sender: Finished, repeats: set[CallId]) -> None:
         warning += f"warning: {keyed_inputs.uncompared_values(uncompared)}\n"
     if warning:
         changed["output"] = hide_links(sender.call.output) + warning
+
     sender.call = structs.replace(sender.call, **changed)
     if sender.record:
         # The row of a call that starts a canvas also counts the first steps.
@@ -195,15 +205,19 @@ def _reuse_keys(database: Database, sender: Finished) -> None:
     }
     if not keyed:
         return
+
     keys = reused_keys.ReusedKeys(database)
     network = sender.call.network
     ids = keys.present(network, list(keyed))
+
     cancelled = keys.cancelled_unstarted(Recipient(network), list(ids.values()))
     if free := {first: last for first, last in ids.items() if last in cancelled}:
         ids |= keys.renew(network, free, max(keyed[first] for first in free))
+
     restarting = {sent.message.id for sent in sender.outgoing if sent.restart_failed is True}
     if latest := {first: last for first, last in ids.items() if first in restarting}:
         ids |= _restart(database, sender, latest, max(keyed[first] for first in latest))
+
     _replace_ids(sender, {first: last for first, last in ids.items() if first != last})
 
 

@@ -41,6 +41,7 @@ class SilentFailures(Repository):
         # The scheduler asks every few seconds, and the full query is slow to generate.
         if not select(self.database, [CallRow.id], SQL(_MAY_BE_SILENT), order=order, limit=1):
             return []
+
         is_canvas = fn.EXISTS(CanvasRow.select(SQL("1")).where(CanvasRow.id == CallRow.id))
         is_incomplete = _begins(f"{INCOMPLETE}:")
         lacks_call = _begins(f"{INCOMPLETE}: {MISSING_VALUE_OF_CALL}")
@@ -48,6 +49,7 @@ class SilentFailures(Repository):
         is_silent |= SQL(_IS_FINAL) & is_canvas
         for failure_type in _OF_CANVASES:
             is_silent |= _begins(f"{failure_type}:") & is_canvas
+
         where = [SQL(_MAY_BE_SILENT), is_silent]
         if network:  # by its index, SQLite would read all calls of the network
             where.append(CallRow.network.concat("") == network)

@@ -76,6 +76,7 @@ class Streams(Repository):
         rows = []
         begin()
         forget(database, sent)
+
         for part in batch:
             # Each part has at least one value.
             kept = list(enumerate(part.values, part.start))
@@ -86,6 +87,7 @@ class Streams(Repository):
             else:
                 delete(database, StreamValueRow, is_own, StreamValueRow.content_type == "")
                 kept = [(kept[-1][0], _UNRECORDED)]
+
             rows.append((part.call_id, _CHECKSUM_AT, "", kept[-1][0] + 1, part.checksum))
             rows += [
                 (
@@ -97,6 +99,7 @@ class Streams(Repository):
                 )
                 for at, value in kept
             ]
+
         insert_new(database, "stream_value", _COLUMNS, rows)
         put(database, [(part.call_id, message) for part in batch for message in part.outgoing])
 

@@ -178,6 +178,7 @@ def commit_entries(database: Database, outcomes: Sequence[Finished], committed: 
             last = parts[-1]
             if last.chord_call is None:
                 continue
+
             sender = last.call.id
             (call, outgoing) = last.chord_call(chord)
             write_calls(database, [call], FIRST)
@@ -208,19 +209,23 @@ def _write(database: Database, network: str, entries: Sequence[Entry]) -> list[s
     latest = sorted(
         {entry.id: entry._replace(state=clean(entry.state)) for entry in entries}.values()
     )
+
     for id_ in [entry.id for entry in latest if entry.state == DELETED]:
         delete(database, row, row.network == network, row.id >= id_, row.id < f"{id_}0")
     # Members of chords stay whole: they are the input of a further call.
     plain = [_recorded(entry) for entry in latest if entry.state != DELETED and not entry.chord]
     insert_rows(database, "task_entry", _COLUMNS, [(network, *e, now) for e in plain], _REPLACE)
+
     members = [entry for entry in latest if entry.chord]
     rows = [(network, *member, now) for member in members]
     new = upsert(database, "task_entry", _COLUMNS, rows, "ON CONFLICT DO NOTHING")
+
     changes: Counter[str] = Counter()
     for member in members:
         changes[member.chord] += member.number if member.id in new else 0
     rows = [(network, *Entry(chord, number=number), now) for chord, number in changes.items()]
     insert_rows(database, "task_entry", _COLUMNS, rows, _ADD)
+
     reduced = sorted({member.chord for member in members if member.number < 0 and member.id in new})
     is_complete = (
         f"SELECT id FROM task_entry WHERE network = {{0}} AND id = {{1}} AND number = {SIZED}"

@@ -92,11 +92,13 @@ class Timers(Repository):
         """
         now = server_time(self.database)
         count = 0
+
         for names in cancelled_names(cancelled):
             prefix = queue_prefix(names.network)
             where = [TimerRow.due_at > now]
             if names.network:
                 where += [TimerRow.queue > prefix, TimerRow.queue < prefix_end(prefix)]
+
             for column, values in (
                 (TimerRow.message_id, names.calls),
                 (TimerRow.run_id, names.runs),
@@ -104,6 +106,7 @@ class Timers(Repository):
             ):
                 for chunk in chunks(values):
                     count += self._expedite([column.in_(chunk), *where], names, now)
+
         return count
 
     def _expedite(self, where: Sequence[Any], names: CancelledNames, now: datetime) -> int:
@@ -228,6 +231,7 @@ class Timers(Repository):
         if ids is not None:
             where.append(TimerRow.message_id.in_(list(ids)))
         rows = select(self.database, fields, *where, order=_ORDER, limit=limit, locked=True)
+
         chosen = [in_source, TimerRow.message_id.in_([message_id for message_id, _ in rows])]
         if rows and target is None:
             delete(self.database, TimerRow, *chosen)
@@ -241,6 +245,7 @@ class Timers(Repository):
                 queue=target,
                 in_trash=int(is_trash(target)),
             )
+
         return len(rows)
 
 

@@ -82,16 +82,20 @@ class UnrunCalls(Repository):
         ids = [(unrun.message.id,) for unrun in calls]
         recorded: _SendTimes = dict(look_up(self.database, _SENT_AT, ids))
         unrun_by_id = _one_per_call(self._without_duplicates(calls, recorded), recorded)
+
         queued = [unrun.message for unrun in unrun_by_id.values() if may_have_row(unrun.message)]
         close_calls(self.database, [(message.run_id, message.id) for message in queued])
+
         unrun_by_id |= self._as_lost_starts(list(unrun_by_id.values()))
         records = self._lock_records(unrun_by_id.keys() & recorded)
         for record in records:
             unrun_by_id[record.id] = unrun_by_id[record.id].with_interruption(record)
+
         ended, corrected = self._ending_and_corrected(unrun_by_id, records)
         ended = [id_ for id_ in unrun_by_id if id_ not in recorded] + ended
         self._forget_in_outbox([unrun_by_id[id_] for id_ in ended])
         join_inputs = find_answered(self.database, sorted(Joins(self.database).find_fired(ended)))
+
         now = self.database.clock.now()
         outcomes = [outcome(unrun_by_id[id_], now, join_inputs.get(id_) or ()) for id_ in ended]
         batch = [finished for finished, _ in outcomes]
@@ -99,8 +103,10 @@ class UnrunCalls(Repository):
         corrections = [
             _without_consequences(outcome(unrun_by_id[id_], now)[0]) for id_ in corrected
         ]
+
         committed = write_commit(self.database, [*batch, *corrections])
         outgoing = _outgoing(batch, committed)
+
         arrivals = [arrival for _, arrival in outcomes if arrival]
         inputs = Joins(self.database).arrive(arrivals) if arrivals else {}
         # A worker runs a complete gather when it receives the last value.
@@ -112,12 +118,14 @@ class UnrunCalls(Repository):
             for arrival in arrivals
             if inputs[arrival.call.id]
         ]
+
         completing_ids = {sent.message.id for sent in completing}
         put(
             self.database,
             [(sent.message.parent, sent) for sent in completing],
             recorded=completing_ids,
         )
+
         answers = [(unrun_by_id[finished.call.id].message, _answer(finished)) for finished in batch]
         return Consequences([*outgoing, *completing], [*answers, *committed.answers])
 

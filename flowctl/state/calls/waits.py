@@ -87,9 +87,11 @@ class Waits(Repository):
         database = self.database
         looks = {(socket,) for socket in sockets}
         kept = {(socket,) for socket in latest}
+
         values = look_up(database, _VALUES, sorted(looks - kept))
         values += look_up(database, _UNUSED_VALUES, sorted(kept))
         timers = look_up(database, _TIMERS, [(queue,) for queue in queues])
+
         return [
             *_held_totals(database, sorted(looks)),
             *(Total(socket, JOIN, count) for socket, count in values),

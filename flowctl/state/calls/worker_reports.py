@@ -74,12 +74,15 @@ class WorkerReports(Repository):
             WorkerReportRow.worker == process.worker,
             WorkerReportRow.pid == process.pid,
         ]
+
         if update(self.database, WorkerReportRow, of_process, **values):
             return
+
         # Nobody reports the end of workers whose host was lost.
         is_old = WorkerReportRow.expires_at < server_time(self.database) - _KEPT
         delete(self.database, WorkerReportRow, _HAS_CONFIRMED, is_old)
         delete(self.database, WorkerReportRow, *of_deployment)
+
         row = (process.network, process.deployment, process.worker, process.pid)
         insert_new(
             self.database, "worker_report", ("network", "deployment", "worker", "pid"), [row]
@@ -191,13 +194,16 @@ class WorkerReports(Repository):
         reports = {
             (worker, pid): checksum for worker, pid, checksum in select(self.database, fields)
         }
+
         plugs = flow_queries.plugs(self.database, PlugRow.network == network)
         outbound: dict[str, list[Plug]] = defaultdict(list)
         for plug in (*plugs, *network_links.from_network(self.database, network)):
             outbound[processor_of(plug.spec.source)].append(plug)
+
         paused: dict[str, list[str]] = defaultdict(list)
         for socket in socket_pauses.paused_names(self.database, network):
             paused[processor_of(socket)].append(socket)
+
         workers = select(
             self.database,
             (WorkerRow.processor, WorkerRow.name, WorkerRow.pid),
@@ -205,6 +211,7 @@ class WorkerReports(Repository):
             WorkerRow.status == WorkerStatus.RUNNING,
             _has_living_agent(),
         )
+
         late = {
             processor
             for processor, worker, pid in workers
