@@ -23,13 +23,27 @@ def place(path: Path) -> str:
     return str(path.relative_to(ROOT))
 
 
+def function_lengths(source: str) -> Iterator[tuple[str, int]]:
+    """Yield the line and name of each function, and its length without blank lines and comments."""
+    lines = [line.strip() for line in source.split("\n")]
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            own_lines = lines[node.lineno - 1 : node.end_lineno]
+            counted = [line for line in own_lines if line and not line.startswith("#")]
+            yield f"{node.lineno} {node.name}", len(counted)
+
+
+def test_blank_lines_and_comments_do_not_make_a_function_longer() -> None:
+    source = "def double(x):\n    y = x  # a copy\n\n    # A reason.\n    return x + y\n"
+    assert list(function_lengths(source)) == [("1 double", 3)]
+
+
 @pytest.mark.slow
 def test_functions_stay_within_the_line_limit() -> None:
     functions = {
-        f"{place(path)}:{node.lineno} {node.name}": (node.end_lineno or 0) - node.lineno + 1
+        f"{place(path)}:{name}": length
         for path in SOURCES
-        for node in ast.walk(ast.parse(path.read_text()))
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
+        for name, length in function_lengths(path.read_text())
     }
     assert {name: lines for name, lines in functions.items() if lines > 60} == {}
 
