@@ -116,11 +116,13 @@ def spawn(
     """
     token = family + secrets.token_hex(16)
     variables = clean_environment(os.environ) | (user.environment() if user else {}) | dict(env)
+
     with _connections(user) as ((link, theirs), (out_read, out_write), (err_read, err_write)):
         passed = [theirs.fileno()]
         if permits >= 0:
             passed.append(permits)
         numbers = map(str, [passed[0], os.getpid(), *passed[1:]])
+
         process = subprocess.Popen(
             [python, "-s", "-c", START, str(program), *numbers],
             stdin=subprocess.DEVNULL,
@@ -134,6 +136,7 @@ def spawn(
             group=user.gid if user else None,
             extra_groups=user.groups if user else None,
         )
+
     return Launched(process, link, out_read, err_read, token)
 
 

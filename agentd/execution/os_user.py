@@ -99,10 +99,12 @@ def find_user(spec: ProcessorSpec, users: TaskUsers) -> OsUser | None:
     name = users.user_of(spec)
     if not name and not users.is_required:
         return None
+
     entry = find_account(name)
     is_own = entry is not None and entry.uid == own_id()
     if is_own and not users.is_required:
         return None
+
     if is_own or not users.accepts(spec):
         message, remedy = refusal(users, spec, "this host")
         raise Denied(message, remedy=remedy)
@@ -113,6 +115,7 @@ def find_user(spec: ProcessorSpec, users: TaskUsers) -> OsUser | None:
             f'run_as: the agent may not run code as "{name}": it lacks {", ".join(missing)}',
             remedy="run agentd as root or with these capabilities",
         )
+
     return OsUser(
         name=name,
         uid=entry.uid,

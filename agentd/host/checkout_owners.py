@@ -40,20 +40,24 @@ def checkout_of(
     checkouts = paths.cache / "checkouts"
     if paths.private_mark.exists():
         usual = _variant(usual, paths.private_mark.read_text())
+
     first = checkouts / usual
     separate = checkouts / _variant(usual, network_id)
     if not network_id:
         return first
     if separate.exists():
         return separate
+
     link = paths.data / _FOLDER / usual
     link.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     was_shared = first.exists() and not paths.private_mark.exists()
     with suppress(FileExistsError):
         write_pointer(link, Path(_SHARED if was_shared else "", network_id))
+
     owner = read_pointer(link)
     if owner.name == network_id:
         return first
+
     may_have_files = owner.parent.name == _SHARED and first.exists()
     if may_have_files and created_at().timestamp() < link.lstat().st_mtime:
         build_once(separate, partial(_copy, first), clock=clock)

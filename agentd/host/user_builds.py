@@ -71,8 +71,10 @@ def _build(job: Job, user: OsUser, cache: Path, log: BuildLog) -> None:
     checkout = job.packages.project.checkout
     has_checkout = checkout != cache / "checkouts"
     share(cache, [str(job.folder), *([str(checkout)] if has_checkout else [])])
+
     scratch = job.folder / "build"
     check_access(user, [sys.executable, job.base, __file__, str(scratch)])
+
     scratch.mkdir(mode=0o700)
     file = scratch / "job"
     file.write_bytes(pickle.dumps((job, log.secrets)))
@@ -80,10 +82,12 @@ def _build(job: Job, user: OsUser, cache: Path, log: BuildLog) -> None:
     (job.folder / "env").chmod(0o755)
     for path in (file, scratch, job.folder / "env"):
         os.chown(path, user.uid, user.gid)
+
     variables = user.environment() | {"HOME": str(scratch)}
     variables |= {name: str(scratch / name.lower()) for name in _CACHES}
     if search_path := os.environ.get("PYTHONPATH"):  # flowctl may be found through it
         variables["PYTHONPATH"] = search_path
+
     command = [sys.executable, "-P", "-m", __name__, str(file)]
     what = f'the build as user "{user.name}"'
     ids = builds.UserIds(user.uid, user.gid, user.groups)

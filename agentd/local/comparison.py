@@ -208,6 +208,7 @@ class _SocketRun:
             effect=Effect.SAME,
             is_beside=passed is not None,
         )
+
         if call.has_failed and not passed:
             if old and old.failure and new.failure and old.failure.type != new.failure.type:
                 reason = shortened(new.failure.type)
@@ -248,6 +249,7 @@ class _SocketRun:
             if call.values is not None:
                 before[YIELDED] = [self._new.decode(value) for value in call.values]
             after = {name: outputs[name] for name in before}
+
         if next(differences(before, after), None):
             size = 1 + output_size(new) + full_size(call.message.body)  # also empty ones wait
             self._differing.append(_Differing(self._due, self._group, finding, before, after, size))

@@ -50,6 +50,7 @@ class ContainedCode:
         """Why the code cannot be loaded."""
         self.tasks: tuple[Task, ...] = ()
         self.serve: Callable[[CallRequest], None] = _refuse
+
         callbacks = ExecutorCallbacks(
             ended=lambda ended: self._outcomes.extend(outcome for _, outcome in ended),
             returned=lambda _items: None,  # it gets one call at a time
@@ -57,6 +58,7 @@ class ContainedCode:
             broken=self._on_broken,
             requested=lambda request: self.serve(request),  # it is set later
         )
+
         make = partial(make_executor, _for_local_run(assignment), identity, callbacks, clock)
         self._manager = ExecutorManager(self._selector, make, callbacks, clock)
         self._manager.pool.size = 1

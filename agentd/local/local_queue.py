@@ -65,6 +65,7 @@ class LocalQueue:
         self._delivery = delivery or DeliveryOrder()
         self.scheduler = LocalScheduler(local)
         self._duplicates = Duplicates(self._control, _WORKER)
+
         self._runners: dict[QueueName, ProcessorRunner] = {}
         self._consumers: dict[QueueName, str] = {}
         """The ID of the processor of each queue."""
@@ -73,11 +74,13 @@ class LocalQueue:
         """The sockets that hold calls for their partitions, and are not paused."""
         self._held_due_in = inf
         self._held_lengths: dict[QueueName, int] = {}
+
         self._active: dict[Key, ActiveCall] = {}
         """The calls between their delivery and their commit."""
         self._ended: list[Commit] = []
         self._batches: dict[str, OpenBatch] = {}
         """By the queue of their socket; they start when full, or when no other message is due."""
+
         self._cancellations = Cancellations()
         self._cancellation = 0
         """The position of the last cancellation that was read."""
@@ -88,6 +91,7 @@ class LocalQueue:
         self.is_paused = False
         """Whether only the scheduler works."""
         self._calls = 0
+
         self.serve(runners)
         self._broker.publish_when_room(run_request.begin)
 

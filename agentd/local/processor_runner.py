@@ -181,6 +181,7 @@ class ProcessorRunner:
     def _execute(self, call: ActiveCall) -> CallEnd:
         if isinstance(self.source, Python):
             self.source.reset()  # another processor may have run in between
+
         sends = self.source.sends if isinstance(self.source, Python) else sending.Refusing()
         wire = RecordingWire(call, self._serve)
         limit = self._time_left(call)
@@ -188,15 +189,18 @@ class ProcessorRunner:
         if self.post_mortem:
             source = DebuggedSource(source)
         head = self.recorded.in_head(call_head(call))
+
         interrupts.error = None
         with _installed(sends, self.switcher), _interrupt_after(limit, wire):
             main.answer(wire, self.screen, source, head, call.input.body)
         if isinstance(interrupts.error, CallCancelled):
             raise KeyboardInterrupt
+
         if self.screen.text:
             take_output(call, "stdout", self.screen.text)
         if interrupts.error is not None:
             return self._timeout_outcome(call, wire.frames, limit)
+
         outcomes = [
             outcome
             for frame in wire.frames
@@ -361,6 +365,7 @@ def _runner(
     identity = _identity(control, assignment, environment)
     spec = assignment.processor.spec
     scratch_of(identity).mkdir(exist_ok=True)
+
     context = None if _needs_process(identity) else _context(assignment, identity)
     is_shared = isinstance(switcher, SharedSwitcher)
     if context and is_shared:
@@ -368,16 +373,20 @@ def _runner(
         switcher.show(None)
         private = (*context.sources, str(scratch_of(identity)))
         context.sources = () if is_imported(spec.source) else private
+
     # Without a debugger, a trial stays exact: python-dotenv finds files by the same names.
     if context and identity.paths and (not run_request.capture or "pydevd" in sys.modules):
         original_files.follow(spec.source, identity.paths[0])
+
     switcher.show(context)
     python = partial(SharedPython, context=context) if is_shared else Python
     with _installed(sending.Refusing(), switcher):
         source, tasks = _load(assignment, identity, control, python)
+
     ignored = _ignored_settings(assignment, has_executor=isinstance(source, ContainedCode))
     if not is_shared:  # a test gets warnings
         sys.stderr.writelines(f"{sentence}\n" for sentence in ignored)
+
     return ProcessorRunner(
         assignment=assignment,
         triage=_triage(control, assignment, identity),
@@ -462,6 +471,7 @@ def _load(
         )
         contained = ContainedCode(assignment, identity, control.clock)
         return contained, contained.tasks
+
     setup = setup_of(assignment, identity)
     is_command = assignment.processor.spec.source.kind is SourceKind.COMMAND
     try:
@@ -475,6 +485,7 @@ def _load(
             f"{failure['message']}",
             remedy="its code cannot be loaded; see the output above",
         ) from error
+
     return source, tasks_of({"tasks": described}, assignment)
 
 

@@ -113,6 +113,7 @@ class SingleCalls(LocalQueue):
         """
         if output_size(outcome) > MAX_VALUE:
             raise TooLarge(f"the output is over {MAX_VALUE >> 20} MiB")
+
         values = outcome.outputs or ()
         sent = [
             {
@@ -122,6 +123,7 @@ class SingleCalls(LocalQueue):
             }
             for send in outcome.sends
         ]
+
         is_composition = outcome.result.content_type == COMPOSITION
         program = decoding.decode(outcome.result.body, Composed).program if is_composition else None
         return {

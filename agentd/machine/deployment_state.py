@@ -465,17 +465,21 @@ def record_exit(
     worker = state.worker
     state.worker = None
     state.reached_executors = 0
+
     if worker is None or worker.is_draining or state.must_stop:
         return
+
     if worker.killed == KILLED_BY_USER:
         state.restarts += 1
         state.note = f"worker {worker.killed}"
         return
+
     if now - worker.since >= limits.stable_after:
         reset_failures(state)
     state.restarts += 1
     state.exits = [at for at in state.exits if now - at < limits.loop_window] + [now]
     ending = f"worker {worker.killed}" if worker.killed else describe_exit(code)
+
     state.crash_loop = state.crash_loop or len(state.exits) >= limits.loop_exits
     if state.crash_loop:
         state.retry_at = now + limits.max_backoff

@@ -80,6 +80,7 @@ def _worker_beat(state: DeploymentState, worker: WorkerProcess) -> tuple[Deploym
         else ""
     )
     reason = "\n".join(filter(None, (reason, note)))[:MAX_REASON]
+
     match status:
         case WorkerStatus.STARTING if state.reached_executors:
             # Its executors are being restarted: it served before and will serve again in a moment.

@@ -107,11 +107,13 @@ class Machine:
         """Why the state database cannot be used; empty if it can."""
         self.ending = False
         self.requested = Desired.RUNNING
+
         self._jitter = jitter
         self._interval = interval
         self._max_launching = max_launching
         self._timeouts = Timeouts()
         self._drain_timeout = drain_timeout
+
         self._cut_short_at: float | None = None
         """When running calls are interrupted; set by the first signal that stops the workers."""
         self._ticked_at: float | None = None
@@ -120,6 +122,7 @@ class Machine:
         """The deployments for whose worker a heartbeat is to be written."""
         self._exit_requested = False
         self._exit_sent = False
+
         self._described: list[tuple[DeploymentState, tuple[DeploymentStatus, str]]] = []
         """The known deployments, except resting ones, with status and reason at the last input."""
         self._resting: dict[Key, DeploymentStatus] = {}
@@ -132,12 +135,14 @@ class Machine:
         elif not isinstance(event, Tick | DatabaseUnavailable):
             self._resting.pop(event.key, None)
         self._handle(event, now)
+
         commands: list[Command] = []
         active = self._active()
         # Many new processes at once would delay the heartbeats, and the scheduler take this agent
         # for lost.
         room = self._max_launching - sum(state.is_launching for state in active)
         is_forced = self._cut_short_at is not None and now >= self._cut_short_at
+
         for state in active:
             version = state.running_version
             had_worker = state.worker is not None
@@ -157,16 +162,19 @@ class Machine:
                 self._changed.add(state.key)
             if state.removed and state.worker is None and state.building is None:
                 del self.deployments[state.key]
+
         self._described = [
             (state, describe(state, ending=self.ending))
             for state in self._active()
             if state.assignment or state.worker
         ]
         commands += self._report(now)
+
         self._resting |= {
             state.key: status for state, (status, _) in self._described if rests(state, now)
         }
         self._described = [entry for entry in self._described if entry[0].key not in self._resting]
+
         commands += self._report_status(now)
         commands += self._exit()
         return commands
@@ -360,6 +368,7 @@ class Machine:
         worker = state.worker
         processor = state.assignment.processor.name if state.assignment else ""
         version = state.running_version or UNKNOWN_VERSION
+
         beat = WorkerBeat(
             name=state.recorded_worker,
             deployment=state.key.deployment,
@@ -381,6 +390,7 @@ class Machine:
             canary_error=report.canary_error[:MAX_REASON] if report else "",
             call_report=report.call_report if report else None,
         )
+
         return as_idle(beat, state) if state.idle else beat
 
     def environment_keys(self) -> set[str]:

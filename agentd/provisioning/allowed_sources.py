@@ -164,16 +164,19 @@ def sources(spec: ProcessorSpec) -> Iterator[str]:
         program = source.command[0] if source.command else ""
         is_file = "/" in program
         yield str(Path(source.path or "/", program)) if is_file else f"command:{program}"
+
     yield from filter(None, [spec.interpreter])
     texts = packages(spec.requirements)
     yield from (
         _requirement(text) for text in texts if not (source.has_checkout and relative_path(text))
     )
+
     if spec.container.image:
         yield f"image:{full_name(spec.container.image)}"
         folders = (volume.partition(":")[0] for volume in spec.container.volumes)
         yield from (folder for folder in folders if folder.startswith("/"))
         return  # the search paths are those of the container
+
     for name in _SEARCH_PATHS:
         places = re.split(r"[:\s]" if name == "LD_PRELOAD" else ":", str(spec.env.get(name, "")))
         yield from (place if place.startswith("/") else f"./{place}" for place in places if place)

@@ -151,6 +151,7 @@ def run(  # noqa: PLR0913
         absent = isinstance(error, FileNotFoundError)
         why = "it is not installed on this host" if absent else error.strerror
         raise log.fail(f"{what}: {command[0]} cannot be run: {why}") from error
+
     if user is None:  # only that user may limit its processes
         limit_file_size(process.pid, max_file_size)
     return _follow(process, what, log, timeout, is_logged=is_logged)
@@ -233,6 +234,7 @@ def _follow(
     late = Event()
     timer = Timer(timeout, _stop, (process, late))
     timer.start()
+
     lines: list[str] = []
     log_size = 0
     try:
@@ -252,6 +254,7 @@ def _follow(
         raise
     finally:
         timer.cancel()
+
     if late.is_set():
         raise log.fail(f"{what} took longer than {timeout:g} s")
     if status:

@@ -75,11 +75,13 @@ def submodule_url(url: str, parent: str) -> str:
         if path.startswith(".."):
             raise BuildFailed(f'"{_redact_text(url)}" is outside of {_redact_text(parent)}')
         return check_url(place[1] + path)
+
     address = check_url(url)
     if address.startswith("file:") and not parent.startswith("file:"):
         raise BuildFailed(
             f'a remote repository refers to "{_redact_text(url)}", a folder of this host'
         )
+
     ours = urlsplit(parent)
     theirs = urlsplit(address)
     is_same = (ours.scheme, ours.hostname, ours.port) == (

@@ -63,14 +63,17 @@ def install(site: Site, folder: Path, packages: Packages, log: BuildLog, clock: 
     tools = Installers(site, folder, variables, log, clock)
     tools.versions |= packages.project.dependencies.tool_versions
     tools.make_environment(is_empty=not packages.needs_tool)
+
     work = folder.resolve() / "flowctl-build"
     work.mkdir(mode=0o700)
     project = packages.project
     installation = ProjectInstallation(project, tools, packages.variables, work)
+
     indexes = (
         [*project.dependencies.addresses, *tools.settings.indexes] if packages.needs_tool else []
     )
     log.hide([token for index in indexes for token in tokens(index)])
+
     try:
         if project.needs_tool:
             installation.run()
@@ -79,6 +82,7 @@ def install(site: Site, folder: Path, packages: Packages, log: BuildLog, clock: 
     except BuildFailed as error:
         message = with_indexes(error.message, installation.origins, indexes)
         raise type(error)(log.redact(message), log=str(log.path), remedy=error.remedy) from error
+
     lfs_files.check_packages(tools.site_packages, log)
     local_packages.write_metadata(tools.site_packages, project.dependencies.imported)
     local_packages.write_scripts(Path(tools.python), project.dependencies.imported)

@@ -45,6 +45,7 @@ def replace_pointers(
         for path in _selected(mirror, commit, folder, settings)
         if (digest := lfs_pointers.digest_in_file(folder / path))
     }
+
     if missing := [path for path in digests if not mirror.lfs_object(digests[path]).exists()]:
         problem = f"files in Git LFS cannot be fetched ({first_of(missing)})"
         if not has_program():
@@ -57,6 +58,7 @@ def replace_pointers(
         except BuildFailed as error:
             remedy = f"push them and give the agent access, or {_OMIT}"
             raise LfsFailed(f"{problem}: {error.message}", remedy=remedy) from error
+
     for path, digest in digests.items():
         if not _copy(mirror.lfs_object(digest), folder / path, digest):
             raise LfsFailed(f"Git LFS did not deliver the content of {path}", remedy=_OMIT)

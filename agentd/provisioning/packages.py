@@ -126,11 +126,13 @@ class CodePackages:
         project = Project(
             self._checkout, dependencies, normal(source.extras), normal(source.groups), allowed
         )
+
         variables = self._variables(
             dependencies, located, is_needed=bool(located) or project.needs_tool
         )
         if allowed:
             self._check_allowed(dependencies, variables, allowed)
+
         for line in (
             *dependencies.warnings,
             dependencies.outdated,
@@ -138,6 +140,7 @@ class CodePackages:
         ):
             if line:
                 self._log.write(line)
+
         # Without these parts the keys equal those of earlier releases: existing builds stay valid.
         inputs: list[object] = list(filter(None, map(package_digest, lines)))
         if project.needs_tool or dependencies.imported or (located and dependencies.uv_folder):
@@ -147,6 +150,7 @@ class CodePackages:
         owner = self._network if variables.has_login else ""
         if owner:
             inputs.append(owner)
+
         folders = (inside(self._checkout, folder, self._log) for folder in dependencies.folders)
         paths = [*self._code.paths, *(str(path) for path in folders if path.is_dir())]
         return Packages(

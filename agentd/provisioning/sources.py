@@ -195,6 +195,7 @@ class _SubmoduleWriter:
             mirror.write_tree(commit, folder)
             lfs_files.replace_pointers(mirror, commit, folder, self._log, self._allowed)
             submodules = mirror.submodules(commit)
+
         for submodule in submodules:
             self._count += 1
             if self._count > MAX_SUBMODULES:

@@ -74,19 +74,23 @@ def main() -> None:
     worker = socket.socket(socket.AF_UNIX)
     worker.connect(sys.argv[1])
     start_request, files = receive(worker)
+
     ended, wakeup = os.pipe()
     os.set_blocking(wakeup, False)
     signal.signal(signal.SIGCHLD, lambda number, frame: None)
     signal.set_wakeup_fd(wakeup)
+
     executor = os.fork()
     if not executor:
         try:
             execute(start_request, files)
         finally:
             os._exit(127)
+
     for number in files:
         os.close(number)
     worker.sendall(b"\0")
+
     while True:
         if ended in select.select([worker.fileno(), ended], [], [])[0]:
             os.read(ended, 64)

@@ -60,6 +60,7 @@ class Forker:
         flush(*frozen_files)  # else each executor would write their buffers
         opened = list(descriptors)
         self.console.keeps_wire = True
+
         try:
             reading, writing = os.pipe()
             opened.append(reading)

@@ -91,6 +91,7 @@ class Python:
         self.sends.running = call
         origin = origins.Origin(call["id"])
         token = origins.of_context.set(origin)
+
         try:
             if SENTRY in sys.modules or OPENTELEMETRY in sys.modules:
                 with monitored(call):

@@ -34,18 +34,22 @@ def send_outcome(
     """
     if "is_reported" in call:  # by its hard time limit
         return
+
     if lifetime.is_limited:
         lifetime.record_end(call)
     if "reader" in call:
         call.pop("reader").close()
+
     if isinstance(outcome, dict):
         _send_failure(wire, call, outcome, duration)
         return
+
     report = call.get("report")
     is_plain = outcome.content_type == JSON and outcome.routes is None and not outcome.generator
     if is_plain and "short" in call and not outcome.sends and not report:
         wire.send(DONE, f'{{"duration":{round(duration * 1e6)}e-6}}', outcome.body)
         return
+
     generator = "true" if outcome.generator else "false"
     routes = "null" if outcome.routes is None else encode(outcome.routes)
     if outcome.sends:

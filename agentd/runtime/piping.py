@@ -64,12 +64,14 @@ class Program:
         self._stdout = self._process.stdout
         self._stderr = self._process.stderr
         self._can_detect_reads = _shrink_pipe(self._stdin.fileno())
+
         self._events = select.epoll()
         self._events.register(self._stdin, select.EPOLLOUT | select.EPOLLET)
         self._events.register(self._stdout, select.EPOLLIN | select.EPOLLET)
         self._events.register(self._stderr, select.EPOLLIN)
         for pipe in (self._stdin, self._stdout, self._stderr):
             os.set_blocking(pipe.fileno(), False)
+
         self.output = bytearray()
         """Its stdout, up to one chunk beyond `max_output`; callers remove what they have used."""
         self.has_ended = False

@@ -80,6 +80,7 @@ class Command:
         """Send one call to the program and return its answer."""
         call["values"] = self._values
         value = _json_input(call, body)
+
         try:
             if self._ids is None:
                 line = self._request(_line(value), self._read_answer)
@@ -95,6 +96,7 @@ class Command:
                 self._finish(self._program, GRACE - _EXIT_SECONDS)
             self._kill()
             raise
+
         if "error" in answer:
             raise ProgramError(str(answer["error"]))
         return Outcome(*write_value(answer.get("result"), self._limit, call))

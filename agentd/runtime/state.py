@@ -129,6 +129,7 @@ class State:
         except BaseException:  # of a signal handler
             State.present = None
             raise
+
         self._due = perf_counter() + INTERVAL
 
     def _restore_handlers(self) -> None:

@@ -44,10 +44,12 @@ class Task:
         self.is_async = inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(
             function
         )
+
         names = {parameter.name for parameter in parameters}
         self.offers = tuple(name for name in OFFERED if name in names)
         data = [parameter for parameter in parameters if parameter.name not in OFFERED]
         self.arguments = [describe(position, parameter) for position, parameter in enumerate(data)]
+
         self._single = [
             parameter.name for parameter in data if parameter.kind is parameter.POSITIONAL_ONLY
         ]
@@ -55,6 +57,7 @@ class Task:
             parameter.default is not parameter.empty or parameter.kind is parameter.VAR_KEYWORD
             for parameter in data
         )
+
         leads = bool(data) and parameters[0].name in OFFERED
         leads = leads and data[0].kind is data[0].POSITIONAL_OR_KEYWORD
         self._first = data[0].name if leads else ""

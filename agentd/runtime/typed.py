@@ -46,12 +46,14 @@ class TypedTask(Task):
         self.declared = declared
         self._wait = wait
         self._is_webhook = is_webhook
+
         try:
             self._signature = self._make_signature()
         except Mismatch as error:
             raise Fault(
                 "annotation", f"{getattr(function, '__name__', function)}(): {error}"
             ) from None
+
         self.offers = () if declared else self.offers
         parameters = self._signature.parameters
         converters = self._signature.converters
@@ -63,10 +65,12 @@ class TypedTask(Task):
             (parameter["name"], parameter["kind"], parameter["has_default"])
             for parameter in self.arguments
         ]
+
         self._first_name = parameters[0].name if parameters else ""
         self._replacing_none = replacing_none(parameters)
         if self._replacing_none and not _takes_none(converters[self._replacing_none]):
             self._replacing_none = ""  # None can only mean that the default applies
+
         result = self._signature.result
         self.result_schema = _RAW if result.name in _BYTES else schema_text(result)
 

@@ -176,6 +176,7 @@ def write_value(
         raise Fault("result", f"the result cannot be sent as JSON: {error}") from error
     except OSError as error:
         raise Fault("value", f"the result cannot be written on this host: {error}") from error
+
     if 0 < limit < len(body):
         raise Fault("TooLarge", f"the result has {len(body)} bytes, the limit is {limit}")
     return content_type, body

@@ -146,15 +146,18 @@ class WorkerProcesses:
         if identity is None or pidfd is None:
             self._clean_up(entry.name, entry.token)
             return WorkerGone(entry.key, entry.name)
+
         if entry.identity is None:
             self._registry.write(msgspec.structs.replace(entry, identity=identity))
         self._processes[entry.key] = Process(
             entry.name, entry.key, identity.pid, pidfd, entry.token
         )
+
         version = entry.version
         if processes.has_lost_tmp(entry.token):
             _log.warning("worker %s is replaced: its temporary folder was removed", entry.name)
             version = UNKNOWN_VERSION
+
         return Adopted(
             key=entry.key,
             name=entry.name,
@@ -202,6 +205,7 @@ class WorkerProcesses:
             restarts=command.restarts,
             identity=processes.identify(spare.pid) if spare else None,
         )
+
         try:
             pid = self._spawn(command, entry, spare)
             pidfd = linux.pidfd_open(pid)
@@ -214,6 +218,7 @@ class WorkerProcesses:
                 tail = _read_tail(self._log_path(command.name))
                 return StartFailed(command.key, truncate("the worker ended while it started", tail))
             return StartFailed(command.key, f"the worker cannot be started: {error}")
+
         self._processes[command.key] = Process(command.name, command.key, pid, pidfd, entry.token)
         if spare is None:
             self._register_pid(entry, pid)
@@ -252,6 +257,7 @@ class WorkerProcesses:
         path = self._path(command.name, "json")
         status = self._path(command.name, "status")
         status.unlink(missing_ok=True)
+
         spec = command.assignment.processor.spec
         is_project = bool(spec.source.snapshot)
         assignment = WorkerIdentity(
@@ -279,6 +285,7 @@ class WorkerProcesses:
             cluster_variables=cluster_variables.offered_to(spec, self._settings),
             wakeup_pipe=str(self._path(command.name, "bell")),
         )
+
         write_atomically(path, msgspec.json.encode(assignment), is_durable=False)
         return path
 
@@ -286,10 +293,12 @@ class WorkerProcesses:
         """Write another environment into a worker's assignment file; on failure, end the worker."""
         if command.key not in self._processes:
             return
+
         name = self._processes[command.key].name
         built = command.environment
         path = self._path(name, "json")
         generation = command.version.generation
+
         try:
             present = read_identity(str(path))
             assignment = msgspec.structs.replace(
@@ -304,6 +313,7 @@ class WorkerProcesses:
         except (OSError, Misconfigured) as error:
             _log.warning("worker %s is replaced: %s", name, error)
             self.drain(command.key)
+
         wakeup.notify(self._path(name, "bell"))
 
     def offer_canary(self, build: CanaryBuild) -> None:

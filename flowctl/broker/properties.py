@@ -108,6 +108,7 @@ def from_properties(properties: Mapping[str, Any], body: bytes) -> Message:
     headers = properties.get("headers") or {}
     if not isinstance(headers, dict):
         raise Malformed("the headers are not a table")
+
     fields: dict[str, Any] = {}
     extra = {}
     for header, value in headers.items():
@@ -115,6 +116,7 @@ def from_properties(properties: Mapping[str, Any], body: bytes) -> Message:
             fields[known[0]] = known[1](header, value)
         elif isinstance(value, str) and _is_foreign(header):
             extra[header] = value
+
     call_id, run_id, content_type, reply_to = _read_short_strings(properties)
     call_id = call_id or new_id()
     message = Message(
@@ -177,17 +179,20 @@ def _headers(message: Message) -> dict[str, Any]:
     is_same = values == last[0]
     if is_same and sent_at is last[1] and not message.extra:
         return last[3].copy()
+
     if is_same:
         fields = last[2]
     elif values == _DEFAULTS:
         fields = {}
     else:
         fields = _field_headers(values)
+
     headers = fields.copy()
     if message.extra:
         headers |= {name: text for name, text in message.extra.items() if _is_foreign(name)}
     if sent_at:
         headers[_SENT] = (sent_at - _EPOCH) // _MICROSECOND
+
     if not _is_plain("".join([*headers, *map(str, headers.values())])):
         _check_headers(headers)
     if not message.extra:

@@ -63,6 +63,7 @@ def read_reply(message: Message) -> Answer | None:
         times = _TIMES.decode(message.extra[TIMES]) if TIMES in message.extra else None
     except (KeyError, ValueError, msgspec.DecodeError):
         return None
+
     return Answer(
         id=message.id,
         socket=SocketName(message.extra.get(SOCKET, "")),

@@ -180,10 +180,12 @@ def _pass_input_down(
         yield _open_around_body(path, node)
         pending.append(((*path, BODY), value, False))
         return
+
     inputs = _inputs_of_children(node, value)
     if isinstance(inputs, Failure):
         pending.append((path, inputs, True))
         return
+
     total = 0 if isinstance(node, Pipeline) else len(inputs)
     yield Open(path, name_of(node), _calls_below(node, len(inputs)), total)
     if inputs:

@@ -69,6 +69,7 @@ class CeleryApplication(Application):
         self.has_signal = not is_shared and threading.current_thread() is threading.main_thread()
         """Whether `SOFT_LIMIT` is handled."""
         self._pid = os.getpid()
+
         queue = setup.get("celery_queue", "").removeprefix(self.prefix)
         self.app, _, options = load(setup["celery"], self._prepare, queue)
         self._limit_lifetime()
@@ -76,18 +77,21 @@ class CeleryApplication(Application):
             os.environ[LOG_LEVEL] = logging.getLevelName(options["loglevel"])
         self._worker = Worker(self.app, setup, options)
         self._worker.start(is_shared=is_shared)
+
         # It may have been forked, also for beat.
         self._pid = os.getpid()
         self._calls = self._worker.calls
         self._records.since = datetime.fromisoformat(setup["created_at"])
         self.time_limit = self._limit_of_worker("time_limit", options)
         self.soft_time_limit = self._limit_of_worker("soft_time_limit", options)
+
         if self._calls > 1:
             greenlets.prepare_many_calls()
         for name, task in self.app.tasks.items():
             self._build_tracer(name, task)
         if self.has_signal:
             signal.signal(SOFT_LIMIT, self._raise_time_limit)
+
         self._worker.announce()
         host.sends.read_setup(setup)  # it may have become that of beat
         self.name = application_of(setup["celery"])
@@ -178,15 +182,18 @@ class CeleryApplication(Application):
             message = rejected_message(value, body)
             signals.task_rejected.send(sender=self._worker, message=message, exc=fault.__cause__)
             raise
+
         if not self.has_backend and request.type in (beat.TASK, FAILURE_TASK):
             # They would fill the application's store of results.
             request.request_dict["ignore_result"] = True
+
         run = TaskRun(self, call, request)
         token = _current.set(run)
         if self._calls == 1:
             CeleryApplication._only = run
         else:
             greenlets.pass_on(current, _current)
+
         try:
             self._receive(run, request)
             return run.run()

@@ -194,10 +194,12 @@ class ExecutorBackend(RecordBackend):
         body = next((entry for entry in members if entry.id.endswith("/body")), None)
         if body is None:  # this is a replay
             return
+
         accepted = serialization.prepare_accept_content(self.app.conf.accept_content)
         data = from_text(body.body, body.content_type)
         origin = serialization.loads(data, body.content_type, "binary", accept=accepted)
         callback = maybe_signature(origin.pop("chord"), app=self.app)
+
         self._run().end().append(Entry(chord, DELETED))
         task.push_request(**origin, called_directly=False)  # Celery 5.3 does not inherit that
         try:

@@ -77,6 +77,7 @@ def _message_of(value: Any, call: dict[str, Any], app: Any) -> Any:
         args, kwargs, canvas = decode_body(entry["body"], app)
     else:
         canvas = {name: entry.get(name) for name in CANVAS}
+
     context = context_of(call)
     headers = _headers(entry, call)
     headers["argsrepr"] = headers["argsrepr"] or repr(tuple(args))[:1024]
@@ -86,6 +87,7 @@ def _message_of(value: Any, call: dict[str, Any], app: Any) -> Any:
         headers["expires"] = (
             (due + timedelta(seconds=headers["expires"])).isoformat() if due else None
         )
+
     delivery = {
         "exchange": "",
         "routing_key": context["socket"].partition(".")[0],
@@ -93,6 +95,7 @@ def _message_of(value: Any, call: dict[str, Any], app: Any) -> Any:
         "redelivered": context.get("attempt", 1) > headers["retries"] + 1,
         **entry.get("delivery", {}),
     }
+
     properties = {
         "content_type": content_type,
         "content_encoding": encoding,
@@ -104,6 +107,7 @@ def _message_of(value: Any, call: dict[str, Any], app: Any) -> Any:
     }
     if "priority" in delivery:
         properties["priority"] = delivery.pop("priority")
+
     parts = {"delivery_info": delivery, "properties": properties, "headers": headers}
     return _Decoded((args, kwargs, canvas), content_type=content_type, **parts)
 

@@ -173,10 +173,12 @@ class TaskRun:
         self._lock = threading.Lock()
         self._started = perf_counter()
         self._thread = own_thread()
+
         cancellations: list[Callable[[], None]] = []
         # Code in C that keeps the interpreter lock also stops the alarms.
         has_backstop = hard and self._owner.may_exit and not self._call["wire"].has_reader
         reported = own_call() or interrupts
+
         try:
             reported.time_limit = hard or soft
             if soft:
@@ -230,6 +232,7 @@ class TaskRun:
         if not self._owner.may_exit:
             self._interrupt(TimeLimitExceeded)
             return
+
         with self._lock:
             if not self._thread or self.has_ended:
                 return
@@ -238,6 +241,7 @@ class TaskRun:
             error = TimeLimitExceeded(limit)
             failure = {**failure_of(error), "traceback": stack_of(frame_of(self._thread))}
             failure.update(message=f"it ran longer than {limit:g} s", exits=not wire.has_reader)
+
             try:
                 self._report_hard_limit(error, limit)
             finally:

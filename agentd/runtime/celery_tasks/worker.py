@@ -73,15 +73,18 @@ class Worker(WorkController):  # type: ignore[misc]
         app = self.app
         name = self.hostname
         trace.setup_worker_optimizations(app, name)
+
         if self.is_beat:
             if not (is_shared or self._set_up_logging()):
                 self._redirect_prints()
             return
+
         signals.celeryd_init.send(sender=name, instance=self, conf=app.conf, options={})
         pool = pool_of(app.conf)
         self._take_settings(pool)
         self.task_consumer = SimpleNamespace(queues=self._queues())
         signals.worker_init.send(sender=self)
+
         may_redirect = False
         if not is_shared:
             # As in Celery, tasks in a pool of greenlets may wait for others.
@@ -91,6 +94,7 @@ class Worker(WorkController):  # type: ignore[misc]
         if may_redirect:
             self._redirect_prints()
         self._warn_of_bootsteps()
+
         hooks = ServerHooks(self.announce, self._before_fork, self.run_command, self._stop_main)
         fork_server.serve(expects_forks=pool == "prefork", hooks=hooks)
         if not self.is_beat:

@@ -122,6 +122,7 @@ def check(context: Context) -> Context:
             f'invalid context name "{name}"',
             remedy=f"use letters, digits, dots, dashes and underscores, but not {DEFAULT}",
         )
+
     if bool(context.state) != bool(context.broker):
         half = ("state", "broker") if context.state else ("broker", "state")
         raise InvalidInput(
@@ -134,6 +135,7 @@ def check(context: Context) -> Context:
             f"context {name} has an SSH address and {'a home' if context.home else 'URLs'}",
             remedy="set only the address: commands use the cluster that the SSH user has there",
         )
+
     if context.ssh:
         try:
             ssh_url(context.ssh)

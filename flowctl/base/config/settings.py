@@ -205,17 +205,21 @@ def load(
         for name, value in (os.environ if environ is None else environ).items()
     }
     environ = dict(environ.items() - {OLD_SENDER_GUARD})
+
     environment, chosen_by = _choose_environment(environ, overrides or {})
     sources = _read_sources(environ, overrides or {}, given)
     _refuse_empty_ssh(sources)
     context, paths = sources.context, sources.paths
+
     values, origin = _gather(sources)
     origin["environment"] = chosen_by
     check_required(values, environ)
+
     is_default = uses_host and _names_no_cluster(sources, values)
     if is_default and (host_config_file := installed_cluster.find_config_file()):
         values |= installed_cluster.read_urls(host_config_file)
         origin |= dict.fromkeys(SERVERS, str(host_config_file))
+
     _check_one_cluster(origin)
     state = values["state"] or f"sqlite:///{paths.data / 'state.db'}"
     broker = values["broker"] or f"embedded:///{paths.data / 'broker.db'}"
@@ -363,6 +367,7 @@ def _read_sources(environ: Mapping[str, str], overrides: Mapping[str, str], give
     user_paths = find_paths(environ)
     document = _read_file(user_paths.config)
     project, project_file = project_of(_here())
+
     by_line, by_variable = overrides.get("context"), environ.get("FLOWCTL_CONTEXT")
     if of_client := environ.get(CLIENT_CONTEXT):  # that name stands for the default of this user
         by_line = None if by_line == of_client else by_line
@@ -378,12 +383,14 @@ def _read_sources(environ: Mapping[str, str], overrides: Mapping[str, str], give
     )
     name = _from_file("context", str(name).strip(), selection_origin)
     context = find(contexts_in(document, user_paths.config), name, selection_origin)
+
     home = Path(context.home) if context and context.home else None
     # `--context` also overrides the variables that move single folders, such as FLOWCTL_DATA.
     path_variables = {} if selected_by == "line" else environ
     context_paths = (
         find_paths({**path_variables, "FLOWCTL_HOME": str(home)}) if home else user_paths
     )
+
     home_settings = _settings_as_text(_read_file(home / "config.toml")) if home and context else {}
     from_context = context.values() if context else {}
     return _Sources(

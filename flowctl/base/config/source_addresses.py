@@ -67,12 +67,14 @@ def _read_url(address: str, *, is_pattern: bool) -> SourceAddress:
     address = address.removeprefix("git+")
     if match := _SCP.fullmatch(address):
         address = f"ssh://{match[1]}/{match[2]}"
+
     parts = urlsplit(address)
     # The address of a package may end with `@REF`, which is no part of the path.
     path = parts.path.rpartition("@")[0] or parts.path if is_package else parts.path
     host = (parts.hostname or "").rstrip(".")
     is_local = parts.scheme == "file" and host in ("", "localhost") and path.startswith("/")
     is_clear = address.isprintable() and not _UNCLEAR.search(address)
+
     # Some programs resolve `..` in the address, others as part of a local path.
     if parts.scheme not in _SCHEMES or not is_clear or ".." in path.split("/"):
         raise ValueError(address)

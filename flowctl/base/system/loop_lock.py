@@ -82,6 +82,7 @@ class LoopLock:
         """
         if not self._until or not self._lock.acquire(blocking=False):
             return False
+
         try:
             self._thread = get_ident()
             if not self._until or self._error is not None:  # changed before the lock was acquired

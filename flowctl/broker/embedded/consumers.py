@@ -110,6 +110,7 @@ class Consumers:
         self._numbers = 0
         self._rotation = 0
         self._undelivered: list[tuple[EmbeddedSubscription, int, list[ReservedMessage]]] = []
+
         self.flushes: deque[threading.Event] = deque()
         """The delivery thread sets each event after it has passed on the earlier reservations."""
         self.generation = 0
@@ -120,6 +121,7 @@ class Consumers:
         """The session that is being created."""
         self.is_lost = False
         """Whether the record of the session was found to be deleted."""
+
         self.specs: dict[QueueName, QueueSpec] = {}
         """The queues that were declared here."""
         self.due: float | None = None

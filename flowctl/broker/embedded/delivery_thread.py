@@ -68,14 +68,17 @@ class DeliveryThread:
         self._reader = reader
         self._clock = clock
         self._name = name
+
         self._waker = Waker()
         self.offers = OfferReceiver(writer, clock)
         self.consumers = Consumers(writer, self.offers, self.wake)
         writer.reserve_messages = self.consumers.reserve
+
         self._presence: sessions.Presence | None = None
         self._thread: threading.Thread | None = None
         self._starting = threading.Lock()
         self._closing = False
+
         self._old = 0
         """The last lost session, whose messages the next one returns; 0 if there is none."""
         self._why = ""

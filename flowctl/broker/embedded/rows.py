@@ -292,6 +292,7 @@ def _reserve_from(
     ).fetchall()
     if not rows:
         return []
+
     tx.execute(
         "UPDATE message SET owner = ?, deliveries = deliveries + 1"
         " WHERE id IN (SELECT value FROM json_each(?))",
@@ -299,6 +300,7 @@ def _reserve_from(
     )
     tx.count("ready", queue[0], -len(rows))
     tx.count("unacked", queue[0], len(rows))
+
     return [
         ReservedMessage(
             id=row[0], queue=queue[1], deliveries=row[1], properties=row[2], body=row[3]

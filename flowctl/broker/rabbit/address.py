@@ -95,6 +95,7 @@ def parameters_of(url: str, name: str) -> pika.URLParameters:
         [pair for pair in options if pair[0] not in _TLS and pair not in (_BY_NETWORK, _BY_SOCKET)],
         has_own_context=has_own_context,
     )
+
     parameters.connection_attempts = 1
     parameters.retry_delay = 0
     parameters.socket_timeout = 5
@@ -106,9 +107,11 @@ def parameters_of(url: str, name: str) -> pika.URLParameters:
     # Publishes have separate deadlines; this closes a connection whose "unblocked" frame was lost.
     parameters.blocked_connection_timeout = 300
     parameters.client_properties = {"connection_name": name, "product": "flowctl"}
+
     keepalive = {"TCP_KEEPIDLE": 15, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 3}
     # pika logs a warning for each option that the system lacks.
     parameters.tcp_options = {name: keepalive[name] for name in keepalive if hasattr(socket, name)}
+
     if has_own_context or (tls and parameters.ssl_options is not None):
         parameters.ssl_options = pika.SSLOptions(_context(place, tls), tls.get("name"))
     if parameters.ssl_options is not None and parameters.ssl_options.server_hostname is None:

@@ -88,12 +88,14 @@ class RabbitBroker:
         self._connect_timeout = connect_timeout
         name = name or f"flowctl-{new_id()[-8:]}"
         self._redacted_url = redact(url)
+
         nodes = nodes_of(url)
         order = list(range(len(nodes)))
         parameters = [
             [parameters_of(node, f"{name} {use}") for node in nodes]
             for use in ("publish", "consume", "admin")
         ]
+
         self._loop = Loop(name)
         publish, consume, administer = (
             partial(RabbitConnection, self._loop, of_use, self._redacted_url, passwords, order)
@@ -102,12 +104,14 @@ class RabbitBroker:
         self._publish_link = publish()
         self._consume_link = consume()
         self._admin_link = AdminLink(self._loop, administer)
+
         self._topology = Topology(by_network=is_by_network(url), by_socket=is_by_socket(url))
         self._publisher = Publisher(self._loop, self._publish_link, self._topology)
         self._reply_sender = ReplySender(self._loop, self._publish_link)
         self._subscriptions: list[RabbitSubscription] = []
         self._known_queues: set[QueueName] = set()
         self._closed = Event()
+
         self._watch = MajorityWatch(
             self._loop,
             order,

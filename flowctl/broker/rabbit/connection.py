@@ -77,6 +77,7 @@ class RabbitConnection:
         self.on_up: list[Callable[[Any], None]] = []
         self.on_down: list[Callable[[str], None]] = []
         self.on_blocked: list[Callable[[], None]] = []
+
         self._loop = loop
         self._nodes = list(nodes)
         self._order = order or list(range(len(nodes)))
@@ -84,6 +85,7 @@ class RabbitConnection:
         self._passwords = passwords
         self._passwords_left: list[str] = []
         """Passwords to try at once if the broker refuses this round of attempts."""
+
         self._clock: Clock = SystemClock()
         self._attempts: list[tuple[Any, int]] = []
         self._untried: list[int] = []
@@ -97,8 +99,10 @@ class RabbitConnection:
         self._since = self._round_began = self._clock.monotonic()
         self._received = (0, 0.0)
         """The number of received bytes, and when it was last seen to change."""
+
         self._decided = Event()
         """Set while there is a connection, or access is denied: `wait` then returns at once."""
+
         loop.on_crash.append(self.drop)
 
     def wait(self, timeout: float) -> None:

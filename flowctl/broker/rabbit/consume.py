@@ -72,6 +72,7 @@ class RabbitSubscription:
         self.received = Received(self._pool.unacked)
         self.mark_of: Callable[[QueueName], float] = lambda _queue: 0.0
         self.on_blocking: Callable[[_Tags], None] | None = None
+
         self._loop = loop
         self._link = link
         self._now = SystemClock().monotonic
@@ -79,10 +80,12 @@ class RabbitSubscription:
         self._on_state = on_state
         self._name = (name or new_id()[-8:]).encode()[:LONGEST_NAME].decode(errors="ignore")
         self._window = Window(prefetch)
+
         self._connection: Any = None
         self._generation = 0
         self._serials = count(1)
         self._is_lost = False
+
         self._turns = self._new_turns()
         self._buffered: dict[QueueName, deque[Fetched]] = {}
         """In the order in which the queues get the next places."""

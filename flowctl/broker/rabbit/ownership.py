@@ -40,6 +40,7 @@ def is_foreign(queue: QueueName) -> Script[bool]:
     """Return whether an existing queue has arguments that flowctl gives to none."""
     if queue.startswith(DELAY):
         return False
+
     arguments = queue_arguments(QueueSpec(name=queue))
     for _ in range(len(_VARIABLE) + 1):
         try:
@@ -49,6 +50,7 @@ def is_foreign(queue: QueueName) -> Script[bool]:
             match = _DIFFERENCE.search(error.reply_text) if is_other(error) else None
             if match is None:
                 return False
+
             name = match["name"]
             value = match["value"]
             if name not in _VARIABLE:

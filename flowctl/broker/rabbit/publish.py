@@ -203,6 +203,7 @@ class Publisher:
         self._loop = loop
         self._link = link
         self._topology = topology
+
         self._waiting: deque[PendingMessage] = deque()
         self._waiting_bytes = 0
         self._window: UnconfirmedPublishes[PendingMessage] = UnconfirmedPublishes(
@@ -210,6 +211,7 @@ class Publisher:
         )
         self._clock = SystemClock()
         self._renewal: ChannelRenewal[PendingMessage] = ChannelRenewal(self._clock)
+
         self._channel: Any = None
         self._ready = False
         self._accepted = False
@@ -221,12 +223,14 @@ class Publisher:
         """The batches that end if the present attempt to connect fails."""
         self._confirms = 0
         self._watching = False
+
         self._on_answers: OnAnswers | None = None
         self.reply_address = ""
         """The address for replies to this channel; the server reveals it in returned messages."""
         self._routes: dict[tuple[str, str], bytes] = {}
         self._frames: list[bytes] = []
         self._frames_size = 0
+
         link.on_up.append(self._on_up)
         link.on_down.append(self._on_down)
         link.on_blocked.append(self._resume)

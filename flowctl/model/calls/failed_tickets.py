@@ -185,21 +185,25 @@ class _Decision:
             for name, ticket in self._tickets.carried.items()
             if name not in waiting
         }
+
         omitting = [collector for collector in direct_gathers if collector.name not in waiting]
         absences = [
             self._tickets.absence(self._message, collector, "", self._reason(collector))
             for collector in self._direct
             if collector.name not in waiting
         ]
+
         # The reports and absences share the released tickets; surplus ones return separately.
         outgoing = self._tickets.holding(released_tickets).pass_on(
             self._message, [*self._reports, *absences]
         )
         outgoing += self._tickets.without(waiting).return_surplus(self._message)
+
         records = [self._omission(collector) for collector in omitting]
         for gather in self._failing(waiting):
             outgoing.append(notice := self._notice(gather))
             records.append(self._record(notice.message, gather, CallStatus.QUEUED))
+
         released = [
             collector for collector in self._tickets.awaiting() if collector.name not in waiting
         ]

@@ -112,17 +112,20 @@ def changes(
     varying = {_cause(difference): difference.after for difference in noise}
     locations = {location for location, aspect in varying if aspect}
     by_kind: tuple[dict[str, FieldChange], ...] = {}, {}
+
     for difference in differences(before, after):
         location = difference.location
         is_inside = any(location[:end] in locations for end in range(1, len(location)))
         varies = is_inside or _cause(difference) in varying
         # The last index counts: a list may be a pair of a time and a value.
         kind = f"{_path(location, any_index=True)} {location[-1]} {difference.aspect}"
+
         again = varying.get((location, _VALUE), difference.after)
         is_third = difference.aspect == _VALUE and again not in (
             difference.before,
             difference.after,
         )
+
         known = by_kind[varies].get(kind)
         # `planning/comparison_totals.py` counts the second runs that gave no third value.
         is_better = known is not None and known.is_third and not is_third
@@ -130,6 +133,7 @@ def changes(
         if is_better or has_room:
             change = _change(difference, hide(kind), varies, hide)
             by_kind[varies][kind] = replace(change, is_third=is_third)
+
     return (*by_kind[False].values(), *by_kind[True].values())
 
 

@@ -45,6 +45,7 @@ def pair(placed: Sequence[tuple[Position, Slot]], needs: Sequence[str]) -> list[
         else:
             values[position].append(slot)
             filled[slot.argument].add(position)
+
     outer = {prefix for position in values for prefix in _prefixes(position)[:-1]}
     pairings: list[Pairing] = []
     for position in sorted(values.keys() - outer):
@@ -62,6 +63,7 @@ def pair(placed: Sequence[tuple[Position, Slot]], needs: Sequence[str]) -> list[
             )
         else:
             pairings += _calls(slots)
+
     # Values of outer positions that fill all arguments are paired at each inner position, but are
     # one call.
     distinct = {

@@ -135,6 +135,7 @@ class _Builder:
         status = _STATUSES.get(call.status, RunStatus.DONE)
         if is_pattern and children and status is RunStatus.FAILED:
             end = begin  # its record ends only with the other branches of its composition
+
         return RunNode(
             key=call.id,
             kind=NodeKind.CHAIN if is_pattern else NodeKind.CALL,
@@ -173,10 +174,12 @@ class _Builder:
         groups = defaultdict[tuple[bool, str], list[RunNode]](list)
         for child in children:
             groups[child.is_step, _socket(child)].append(child)
+
         is_pattern = node.kind is NodeKind.CHAIN and node.call is not None
         has_one_task = sum(is_step for is_step, _ in groups) == 1
         stored = self._records.patterns.get(node.owner)
         may_be_map = not is_pattern and has_one_task and stored in (None, *_LISTS)
+
         node.missing = self._further(node.owner).total()
         lists = {}
         for (is_step, socket), alike in groups.items():
@@ -189,6 +192,7 @@ class _Builder:
                 is_list = len(alike) + further >= _LEAST_SENDS
             if is_list:
                 lists[is_step, socket] = self._list_of(node, alike, others)
+
         node.missing -= sum(listed.missing for listed in lists.values())
         arranged = (lists.get((child.is_step, _socket(child)), child) for child in children)
         node.children = _spliced(list(dict.fromkeys(arranged)))

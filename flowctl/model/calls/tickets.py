@@ -171,6 +171,7 @@ class Tickets:
                 surplus.append((name, entry))
             else:
                 carried[name] = entry if entry.collector else structs.replace(entry, collector=name)
+
         # Those of 0.5.0, and of gathers that were added or renamed, name only their generator.
         adopted = []
         reachable = collectors.reach(queue) if others else ()
@@ -178,6 +179,7 @@ class Tickets:
             if name not in carried and (scatter := _find_scatter(others, collectors.by_name[name])):
                 carried[name] = structs.replace(scatter, collector=scatter.collector or name)
                 adopted.append(scatter)
+
         scatters = tuple(entry for entry in others if entry not in adopted)
         unreachable = carried.keys() - collectors.reach(queue).keys()
         lost = frozenset(name for name in unreachable if collectors.by_name[name].generator)
@@ -245,12 +247,14 @@ class Tickets:
         messages = list(sent)
         parts: list[list[Gather]] = [[] for _ in messages]
         omissions = []
+
         for name, collector in self.collectors.by_name.items():
             if (ticket := self.carried.get(name)) is None:
                 continue
             leading = [
                 n for n, outgoing in enumerate(messages) if self._carries(outgoing, collector)
             ]
+
             # With a plug, a message is a value, or an absence that a gather decides about.
             is_lost_here = name in self.lost and not any(messages[n].message.plug for n in leading)
             if is_lost_here and reason is not Reason.SURPLUS and not is_late(ticket):
@@ -263,8 +267,10 @@ class Tickets:
                 leading = [len(messages)]
                 messages.append(self.absence(sender, collector, label, reason))
                 parts.append([])
+
             for index, number in enumerate(leading):
                 parts[number].insert(0, branch(ticket, index, len(leading)))
+
         return list(map(_with_tickets, messages, parts)) + omissions
 
     def _omission(self, sender: Message, gather: Collector, label: str) -> Outgoing:
@@ -374,15 +380,18 @@ def _merge(parts: Sequence[Gather]) -> list[Gather]:
     """Replace all parts of a branch by that branch, from the deepest on. Positions stay apart."""
     if len(parts) == 1:
         return list(parts)
+
     levels: defaultdict[int, dict[tuple[object, ...], Gather]] = defaultdict(dict)
     for part in parts:
         indexes = (part.call_id, part.index, *(index for index, _, _ in part.branches))
         levels[len(part.branches)][indexes] = part
+
     left: list[Gather] = []
     for depth in range(max(levels), 0, -1):
         siblings: defaultdict[tuple[object, ...], list[Gather]] = defaultdict(list)
         for indexes, part in levels[depth].items():
             siblings[indexes[:-1]].append(part)
+
         for indexes, group in siblings.items():
             is_whole = len(group) >= min(part.branches[-1][1] for part in group)
             if is_whole and group[0].branches[-1][2] in ("", FAILED_HERE):
@@ -391,4 +400,5 @@ def _merge(parts: Sequence[Gather]) -> list[Gather]:
                 )
             elif indexes not in levels[depth - 1]:
                 left += group
+
     return [*levels[0].values(), *left]

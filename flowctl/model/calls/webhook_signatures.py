@@ -45,11 +45,13 @@ def verify(
     signed = signature_headers.prefix.encode("latin-1", "replace") + body
     expected = [_signature(scheme, _key(scheme, secret), signed) for secret in secrets]
     given = [signature.encode(errors="replace") for signature in signature_headers.signatures]
+
     if not any(hmac.compare_digest(valid, other) for valid in expected for other in given):
         raise InvalidSignature(
             "the signature does not match the secret",
             remedy="use the same secret on both sides, and no proxy that changes the body",
         )
+
     if signature_headers.time is None:
         return
     is_time = (

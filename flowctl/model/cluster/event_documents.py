@@ -64,9 +64,11 @@ def _of_attempt(event: Event, batch: Attempts, attempt: Attempt) -> Iterator[Eve
         "worker": batch.worker,
         "agent": batch.agent,
     }
+
     if not attempt.is_reported:
         yield {"at": _iso(attempt.received), "action": "received", **base}
         yield {"at": _iso(attempt.started), "action": "prerun", **base}
+
     if attempt.status not in _OPEN:
         ended = {
             "status": attempt.status,

@@ -146,14 +146,17 @@ def find_collectors(
         for plug in plugs
         if plug.spec.kind is not PlugKind.REQUEST and not links_networks(plug.spec)
     ]
+
     ends = [*_gathers(plugs, sockets), *_joins(plugs, sockets)]
     if not ends:
         return NO_COLLECTORS
+
     outgoing: defaultdict[str, list[Way]] = defaultdict(list)
     incoming: defaultdict[str, list[Way]] = defaultdict(list)
     for way in (*map(_way, plugs), *canvases):
         outgoing[way.source].append(way)
         incoming[way.target].append(way)
+
     by_queue: defaultdict[QueueName, dict[str, frozenset[str]]] = defaultdict(dict)
     for collector, inlets in ends:
         by_queue[collector.queue].setdefault(collector.name, frozenset())
@@ -161,6 +164,7 @@ def find_collectors(
             for queue in _queues_before(plug, incoming, collector):
                 known = by_queue[queue].get(collector.name, frozenset())
                 by_queue[queue][collector.name] = known | {argument} - {""}
+
     ways = {source: tuple(from_source) for source, from_source in outgoing.items()}
     # The sort is stable: a gather into an argument stays before the join of the same socket.
     ordered = sorted(
@@ -170,6 +174,7 @@ def find_collectors(
     collectors = Collectors(
         {collector.name: collector for collector in ordered}, dict(by_queue), ways
     )
+
     by_name = {
         collector.name: structs.replace(collector, forked=_forked_before(collectors, collector))
         for collector in ordered
@@ -221,6 +226,7 @@ def _joins(plugs: Sequence[Plug], sockets: Mapping[str, tuple[str, SocketSpec]])
         if spec and spec.join.follows_forks and (spec.wait_all or plug.spec.argument):
             argument = plug.name if spec.wait_all else plug.spec.argument
             inlets[plug.spec.target].append((plug, argument))
+
     ends: list[_End] = []
     for socket, join_inlets in inlets.items():
         arguments = frozenset(argument for _, argument in join_inlets)

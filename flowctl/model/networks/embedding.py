@@ -39,6 +39,7 @@ def declared_spec(spec: NetworkSpec) -> NetworkSpec:
     copies = {processor.name for processor in spec.processors if processor.original}
     if not any(processor.network for processor in spec.processors):
         return spec
+
     outer = [plug for processor in spec.processors for plug in processor.wiring]
     # A plug that only gathers the values of a copy has no end at one.
     gathering = {plug_name(plug) for plug in outer if plug.gather}
@@ -48,6 +49,7 @@ def declared_spec(spec: NetworkSpec) -> NetworkSpec:
         if copies.isdisjoint((processor_of(plug.source), processor_of(plug.target)))
         and plug_name(plug) not in gathering
     ]
+
     return structs.replace(
         spec,
         processors=tuple(

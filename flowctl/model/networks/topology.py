@@ -27,6 +27,7 @@ def topology_of(spec: NetworkSpec, at: datetime) -> Topology:
         )
         for processor in spec.processors
     ]
+
     sockets = [
         Socket(
             **record,
@@ -40,6 +41,7 @@ def topology_of(spec: NetworkSpec, at: datetime) -> Topology:
         for owner in spec.processors
         for socket in owner.sockets
     ]
+
     plugs = [
         Plug(
             **record,
@@ -50,6 +52,7 @@ def topology_of(spec: NetworkSpec, at: datetime) -> Topology:
         )
         for plug in spec.plugs
     ]
+
     return Topology(
         network=Network(**record, name=spec.name, strategy=spec.strategy, revision=0),
         processors=tuple(processors),

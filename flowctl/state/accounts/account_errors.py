@@ -32,16 +32,19 @@ def explain_denial(error: Any, location: str) -> StateDenied:
     cursor = error.cursor
     user = cursor.connection.info.user if cursor is not None else "the database role"
     query = (getattr(cursor, "query", None) or b"").decode(errors="replace")
+
     match = _TABLE.search(message)
     if match is None or (rule := RULES.get(match["denied"] or match["policy"])) is None:
         default_remedy = "connect as the owner of the tables, or use an account with another role"
         remedy = error.diag.message_hint or default_remedy
         return StateDenied(f"{location}: {message}", remedy=remedy)
+
     if match["policy"]:
         return StateDenied(
             f"{user} is limited to other networks",
             remedy="name one of your networks with --network (flowctl whoami)",
         )
+
     table = match["denied"]
     payloads = payloads_of(table).columns
     # Before ` AS`, the name is that of a table: `canvas` is both a table and a column.
@@ -49,6 +52,7 @@ def explain_denial(error: Any, location: str) -> StateDenied:
     is_payload |= table in PARTLY_VISIBLE and PARTLY_VISIBLE[table].function in query
     if is_payload and query.startswith("SELECT"):
         return PayloadsHidden(table, user)
+
     right = _missing_right(rule, query)
     verb = _VERBS.get(query.partition(" ")[0], "read")
     if not right:
@@ -56,6 +60,7 @@ def explain_denial(error: Any, location: str) -> StateDenied:
             f"{user} may not {verb} the table {table} of {location}",
             remedy="use an account with another role (see `flowctl user update`)",
         )
+
     name, _, everywhere = right.partition(" ")
     if everywhere:
         return StateDenied(

@@ -199,6 +199,7 @@ def _fill_template(text: str, schema: str) -> str:
         "@project": PROJECT_PATH,
         "@cancelled": BY_USER,
     }
+
     text = _LINE_CONTINUATION.sub("", text)
     for name, value in values.items():
         if isinstance(value, str):
@@ -224,6 +225,7 @@ def _table_policies() -> Iterator[str]:
             yield f"DROP POLICY IF EXISTS flowctl ON {table};"
             checks = f" WITH CHECK (({rule.rows}) AND ({rule.checks}))" if rule.checks else ""
             yield f"CREATE POLICY flowctl ON {table} USING ({rule.rows}){checks};"
+
         for verb, condition in rule.limits.items():
             name = f"flowctl_{verb.lower()}"
             clause = "WITH CHECK" if verb == "INSERT" else "USING"
@@ -233,6 +235,7 @@ def _table_policies() -> Iterator[str]:
                 f"CREATE POLICY {name} ON {table} AS RESTRICTIVE FOR {verb}"
                 f" {clause} ({condition}){updated};"
             )
+
         if rule.author:
             yield f"DROP TRIGGER IF EXISTS flowctl_author ON {table};"
             yield (

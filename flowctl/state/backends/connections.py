@@ -176,16 +176,19 @@ def _tightest_limit(cursor: Any, *, is_worker: bool) -> ConnectionLimit:
     cursor.execute(_SERVER)
     of_server, database, of_database, agents = cursor.fetchone()
     daemons = of_daemons(agents)  # also if they are about to reconnect
+
     # A command may use another role than the workers.
     worker_roles = [] if is_worker else [group.role for group in sessions if group.workers]
     cursor.execute(_ROLES, (worker_roles, not worker_roles))
     ids, names, superusers, limits, owners = zip(*cursor.fetchall(), strict=True)
+
     candidates = [_share("the server (max_connections)", of_server, sessions, daemons, agents)]
     # A CONNECTION LIMIT of -1 means none, and superusers are exempt from it.
     if of_database >= 0 and not any(superusers):
         here = [group for group in sessions if group.is_here]
         name = f"database {database} (CONNECTION LIMIT)"
         candidates.append(_share(name, of_database, here, daemons, agents))
+
     if min(limits) >= 0 and not any(superusers):
         name = f"role {', '.join(sorted(names))} (CONNECTION LIMIT)"
         of_roles = [group for group in sessions if group.role in ids]
@@ -193,6 +196,7 @@ def _tightest_limit(cursor: Any, *, is_worker: bool) -> ConnectionLimit:
         candidates.append(
             _share(name, sum(limits), of_roles, daemons if any(owners) else 0, agents)
         )
+
     return min(candidates, key=lambda limit: limit.room)
 
 

@@ -46,6 +46,7 @@ class OwnConnection:
         self._borrowers: set[WorkerChannel] = set()
         self._limit = 1
         self._limit_due = 0.0
+
         with ExitStack() as stack:
             listener = None
             try:
@@ -54,12 +55,14 @@ class OwnConnection:
                 raise
             except OSError:  # as on a full disk: it works, but cannot lend
                 stack.close()
+
             self._connection = driver.connect()
             stack.callback(driver.hang_up, self._connection)
             if listener:
                 stack.callback(listener.shutdown, socket.SHUT_RDWR)
                 _start(self._accept, listener)
             self._resources = stack.pop_all()
+
         self.cursor = self._connection.cursor
         self._timeout = driver.at_work()
 

@@ -190,6 +190,7 @@ class PostgresDriver(Driver):
                 "the driver of Postgres is not installed",
                 remedy="pip install psycopg2-binary, where flowctl is installed",
             ) from error
+
         self._driver = psycopg2
         self.errors: type[Exception] = psycopg2.Error
         self.location = redact(url)
@@ -197,6 +198,7 @@ class PostgresDriver(Driver):
         self._dsn = self._options(url)
         self.servers = _servers(self._dsn)
         """The host and the port of each server in the URL, with the options that select it."""
+
         self._passwords = passwords
         self._is_worker = is_worker
         self._shortage = ""

@@ -131,14 +131,17 @@ class SharedPostgresDriver(PostgresDriver):
         self._used = 0.0
         self._reviewed = now
         self._review_at = now + REVIEW_INTERVAL
+
         # Twice in a row: after a change, all idle workers read at once and wait for each other.
         if is_busy := was_loaded and self._is_loaded:
             self._busy_at = now
         is_calm = now - self._busy_at >= CALM_AFTER
         wants_own = is_busy and isinstance(present, BorrowedConnection)
+
         # Connection 0 is always allowed, so its user changes only to get a dedicated one.
         if not (present.number or wants_own):
             return
+
         limit = 1 if is_calm else _limit(present)
         replacement: Connection | None = None
         if wants_own:
@@ -150,6 +153,7 @@ class SharedPostgresDriver(PostgresDriver):
             replacement = self._borrow(lower, _GLANCE)
             if not replacement:
                 self._review_at += CALM_AFTER
+
         if replacement:
             self._change_to(replacement)
 

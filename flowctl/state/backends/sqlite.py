@@ -146,6 +146,7 @@ class SqliteDriver(Driver):
         )
         connection.gate = Gate(Path(f"{self.path}.turns"))
         connection.inode = self._known = self._inode()
+
         try:
             if not connection.execute("PRAGMA page_count").fetchone()[0]:
                 connection.execute("PRAGMA auto_vacuum=INCREMENTAL")  # only before the first write

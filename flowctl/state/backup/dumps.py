@@ -268,17 +268,20 @@ class _Loading:
         with self._dumps.once():
             self._database.driver.lift_idle_limit(self._database.cursor())
             header = self._reader.header()
+
             former = None
             if not self._replace:
                 self._refuse_content()
             elif self._schema.own_tables():
                 self._schema.refuse_old_processes()
                 former = restoring.last_numbers(self._database)
+
             roles = restored_roles.existing_roles(self._database)
             self._schema.drop()
             self._schema.migrate_to(header.schema)
             self._load_tables()
             self._schema.migrate_to(required_version())
+
             restoring.continue_readers(self._database)
             incomplete = 0
             if header.messages and header.at:
@@ -286,6 +289,7 @@ class _Loading:
             if former:
                 restoring.continue_after(self._database, former)
             restored_roles.record_new(self._database, roles)
+
             self._check_content()
         return Loaded(header=header, rows=self._rows, incomplete=incomplete)
 

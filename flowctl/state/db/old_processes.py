@@ -82,6 +82,7 @@ def refuse(database: Database, schema: int) -> None:
     """Raise `Refused` while a release before 0.8.0 uses a database with this schema version."""
     if not 0 < schema <= PREVIOUS_SCHEMA:
         return
+
     now = micros(server_time(database))
     running = [
         process
@@ -90,10 +91,12 @@ def refuse(database: Database, schema: int) -> None:
     ]
     if not running:
         return
+
     lines = [f"nothing was changed, because processes of a release {_EARLIER} use the database:"]
     lines += [f"  {process}" for process in running[:_LISTED]]
     if len(running) > _LISTED:
         lines.append(f"  and {len(running) - _LISTED} more")
+
     seconds = ceil((max(process.until for process in running) - now) / _SECOND)
     steps = _how_to_stop(running)
     if schema < _FINISHING_SCHEMA:

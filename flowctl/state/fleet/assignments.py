@@ -73,12 +73,14 @@ def _of_network(
     served = [socket.name for socket in sockets]
     is_connected = PlugRow.source.in_(served) | PlugRow.target.in_(served)
     plugs = flow_queries.plugs(database, PlugRow.network == network, is_connected)
+
     others = network_links.from_network(database, network)
     by_field = {socket.name for socket in sockets if socket.spec.join.field}
     linked = network_links.filled_arguments(database, network) if by_field else {}
     collectors = read_collectors(database, network)
     unpaced = _unpaced_plugs(database, network, sockets)
     targets = _targets(database, network, [plug for plug in plugs if plug.spec.source in served])
+
     shares = _shares(database, network, names)
     to_kill, to_replace = _pids_to_end(database, network)
     known, canaries = _sides(database, processors)
@@ -89,12 +91,14 @@ def _of_network(
     other_names = _other_names(database, network)
     divided = priorities(database)
     environment = Environments(database).of(network)
+
     assigned = []
     for deployment in deployments:
         hosted = {socket.name for socket in sockets if socket.processor == deployment.processor}
         outbound = tuple(plug for plug in (*plugs, *others) if plug.spec.source in hosted)
         inbound = tuple(plug for plug in plugs if plug.spec.target in hosted)
         consumed = {queues[name] for name in hosted} | {plug.queue for plug in inbound}
+
         assigned.append(
             Assignment(
                 deployment=deployment,

@@ -164,6 +164,7 @@ class Fleets(Repository):
         known = load(self.database, Agent, AgentRow, AgentRow.name == beat.name)
         specs = self._declared_specs(beat.name)
         self._beat_node(beat)
+
         values = {
             "slots": _offered_slots(beat.slots, specs),
             "labels": _labels(beat.labels, specs),
@@ -175,10 +176,12 @@ class Fleets(Repository):
             "version": beat.version,
             "status": agent_requests.status_to_store(beat.status),
         }
+
         if known:
             update(self.database, AgentRow, [AgentRow.name == beat.name], **values)
         else:
             self._register(beat, values, enabled=all(spec.enabled for spec in specs))
+
         agent = load(self.database, Agent, AgentRow, AgentRow.name == beat.name)[0]
         record_status(self.database, "agent", known, agent.status)
         return agent

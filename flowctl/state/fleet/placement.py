@@ -190,9 +190,11 @@ def _read(database: Database, steps: Sequence[PlacementStep]) -> Placement:
         near = load(database, Agent, AgentRow, AgentRow.name.in_(names))
         agents |= {agent.name: agent for agent in near}
         deployments += load(database, Deployment, DeploymentRow, DeploymentRow.agent.in_(names))
+
     for network, names in _by_network((step.network, step.deployment) for step in steps):
         named = [DeploymentRow.network == network, DeploymentRow.name.in_(names)]
         deployments += load(database, Deployment, DeploymentRow, *named)
+
     needs = reservations(database)
     sharing = calls_per_executor(database)
     allocations = {
@@ -205,6 +207,7 @@ def _read(database: Database, steps: Sequence[PlacementStep]) -> Placement:
         )
         for deployment in deployments
     }
+
     fields = (ProcessorRow.network, ProcessorRow.name, ProcessorRow.requested_status)
     rows = select(database, fields, ProcessorRow.requested_status != Desired.REMOVED)
     processors = {(network, name): desired for network, name, desired in rows}
@@ -232,6 +235,7 @@ def _write(database: Database, placement: Placement) -> None:
     """Write the changes: new deployments first, as they may have been resized or retired since."""
     rows = [_row(database, step, desired) for step, desired in placement.created.values()]
     insert_many(database, DeploymentRow, rows)
+
     sizes: dict[int, list[Key]] = defaultdict(list)
     for key, concurrency in placement.resized.items():
         sizes[concurrency].append(key)
@@ -239,12 +243,14 @@ def _write(database: Database, placement: Placement) -> None:
         for network, names in _by_network(keys):
             where = [*exactly(DeploymentRow, network=network), DeploymentRow.name.in_(names)]
             update(database, DeploymentRow, where, concurrency=concurrency, **write_stamp(database))
+
     for network, names in _by_network(placement.resumed):
         where = [*exactly(DeploymentRow, network=network), DeploymentRow.name.in_(names)]
         values = {"requested_status": Desired.RUNNING, **write_stamp(database)}
         update(database, DeploymentRow, where, **values)
     for network, names in _by_network(placement.retired):
         retire(database, *exactly(DeploymentRow, network=network), DeploymentRow.name.in_(names))
+
     now = database.clock.now()
     events = [
         Event(

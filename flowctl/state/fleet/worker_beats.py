@@ -53,6 +53,7 @@ def write_beats(database: Database, beats: Sequence[WorkerBeat]) -> None:
     latest = {key: beat for beat in beats if (key := (beat.network, beat.deployment)) in present}
     if not latest:
         return
+
     recorded = _remove_predecessors(database, latest)
     now = server_time(database)
     rows = []
@@ -64,6 +65,7 @@ def write_beats(database: Database, beats: Sequence[WorkerBeat]) -> None:
         events += status_events(database, "worker", [before], beat.status, beat.reason)
         values = structs.asdict(beat) | {"heartbeat_at": now}
         rows.append(identity(database) | _NO_REQUESTS | values)
+
     fields: Sequence[Any] = columns(WorkerRow, tuple(rows[0]))
     cells = [tuple(field.db_value(row[field.name]) for field in fields) for row in rows]
     insert_rows(database, "worker", tuple(rows[0]), cells, _RULE)

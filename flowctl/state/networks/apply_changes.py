@@ -260,6 +260,7 @@ def _socket(database: Database, network: str, change: Change) -> None:
         keep_hidden(database, *exactly(SocketRow, network=network, name=change.name))
         _delete(database, SocketRow, network, change.name)
         return
+
     spec = cast("SocketSpec", change.after)
     queue = socket_queue(network, processor, spec.name)
     values: dict[str, Any] = {
@@ -273,6 +274,7 @@ def _socket(database: Database, network: str, change: Change) -> None:
     before = cast("SocketSpec | None", change.before)
     if not (before and spec.schedule and spec.schedule.has_times_of(before.schedule)):
         values["timed_at"] = database.clock.now()
+
     _write(database, SocketRow, network, change, values)
     if change.action == "add":
         reopen_waits(database, queue)

@@ -58,14 +58,17 @@ def update_waiting_calls(database: Database, changes: Changes) -> None:
     _follow_targets(database, changes)
     _follow_arguments(database, changes)
     _follow_zip(database, changes)
+
     former = [change.before for change in changes.of("plug") if isinstance(change.before, PlugSpec)]
     detach_held_calls(database, [plug_queue(changes.network, spec) for spec in former])
+
     for change in changes.of("plug"):
         before, after = (
             isinstance(spec, PlugSpec) and spec.gather for spec in (change.before, change.after)
         )
         if bool(before) != bool(after):
             _set_gathered(database, changes.network, change.name, is_removed=bool(before))
+
     ended = [
         SQL(IS_UNFINISHED),
         CallRow.status == CallStatus.CANCELLED,
@@ -75,6 +78,7 @@ def update_waiting_calls(database: Database, changes: Changes) -> None:
     for chunk in chunks([change.name for change in changes.of("socket", "add")]):
         where = [*ended, CallRow.plug == "", CallRow.socket.in_(chunk)]
         record_reopened(database, where, CallStatus.QUEUED)
+
     plugs = [change.name for change in changes.of("plug", "add")]
     for chunk in chunks(_with_former_names(database, changes.network, plugs)):
         record_reopened(database, [*ended, CallRow.plug.in_(chunk)], CallStatus.QUEUED)

@@ -78,6 +78,7 @@ def spec(database: Database, name: str) -> NetworkSpec:
         DeploymentRow.requested_status != Desired.REMOVED,
     )
     inner = plugs(database, PlugRow.network == name)
+
     return NetworkSpec(
         name=network.name,
         strategy=network.strategy,

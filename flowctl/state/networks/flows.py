@@ -222,17 +222,21 @@ class Flows(Repository):
         self._expect(changes, expect)
         if changes.is_empty:
             return self.network(changes.network)
+
         self._protect_rollout(changes)
         embedded_networks.refuse_canaries(self.database, changes)
+
         changes = embedded_networks.with_copies(self.database, changes)
         moved_sockets.carry_out_all(self.database, changes, as_of)
         changed_plugs.update_waiting_calls(self.database, changes)
         network_links.check_links(self.database, changes)
         bump_revision(self.database, changes.network)
         embedded_networks.update_copies(self.database, changes)
+
         if recipe:
             where = [NetworkRow.name == changes.network]
             update(self.database, NetworkRow, where, recipe=recipe)
+
         done = {"add": "added", "update": "changed", "remove": "removed", "restart": "restarted"}
         counts = changes.summary().items()
         summary = ", ".join(f"{count} {done[action]}" for action, count in counts if count)

@@ -342,21 +342,25 @@ class Journal(Repository):
         lock_desired_state(self.database)
         columns = [ProcessorRow.name, ProcessorRow.requested_status]
         held = dict(select(self.database, columns, *exactly(ProcessorRow, network=network)))
+
         requested = {
             name: status
             for name, status in desired.requested.items()
             if held.get(name, Desired.REMOVED) not in (Desired.REMOVED, status)
         }
+
         gates = dict(desired.gates.items() - present.gates.items())
         stale = [task for task in present.code if task not in desired.code]
         fresh = [task for task in desired.code if task not in present.code]
         if not (requested or gates or stale or fresh or desired.locks != present.locks):
             return
+
         for name, status in requested.items():
             request_processor(self.database, network, name, status)
         for name, gate in gates.items():
             where = exactly(ProcessorRow, network=network, name=name)
             update(self.database, ProcessorRow, where, closed=gate == "closed")
+
         self._restore_code(network, stale, fresh)
         replace_locks(self.database, present.locks, desired.locks)
         bump_revision(self.database, network)

@@ -55,9 +55,11 @@ def carry_out_all(database: Database, changes: Changes, as_of: datetime | None =
     homes = {processor_of(SocketName(name)) for name in moved.values()}
     # A socket can move only to a processor that exists.
     first = [change for change in changes.of("processor", "add") if change.name in homes]
+
     _prepare(database, changes, is_restored=as_of is not None)
     removes = changes.of("socket", "remove")
     paused = socket_pauses.paused_names(database, network) if removes else set()
+
     for change in first:
         carry_out(database, network, change)
     for old, new in moved.items():
@@ -65,12 +67,15 @@ def carry_out_all(database: Database, changes: Changes, as_of: datetime | None =
     for change in _after_moves(changes, moved):
         if change not in first:
             carry_out(database, network, change)
+
     if changes.of("plug", "remove") or changes.of("socket", "remove"):
         _record_others(database, changes, moved, paused)
     name_changes.confirm_names(database, network)
+
     added = {change.name for change in changes.of("socket", "add")} - {*moved.values()}
     if added:
         _identify(database, network, added, as_of)
+
     sockets = (change.after for change in changes.of("socket"))
     if any(isinstance(spec, SocketSpec) and spec.webhook for spec in sockets):
         webhook_addresses.assign(database, network)
@@ -194,6 +199,7 @@ def _protect_streams(database: Database, changes: Changes) -> None:
             CallRow.id.in_(StreamValueRow.select(StreamValueRow.call_id)),
             limit=1,
         )
+
         if unfinished:
             name = plug_name(plug)
             call_id = unfinished[0][0]

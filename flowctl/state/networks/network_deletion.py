@@ -66,9 +66,11 @@ def _purge(database: Database, network: str) -> dict[str, int]:
     """Delete records, and used values of joins; the others go to the trash with their queues."""
     is_at_socket = name_changes.is_covered(SlotRow.socket, queue_prefix(network))
     delete(database, SlotRow, is_at_socket, SQL(f"NOT {IS_LEFT}"))
+
     is_own = name_changes.calls_under_all_names(database, network, "", "")
     if is_own is None:
         is_own = CallRow.network == network
+
     counts: dict[str, int] = {}
     for declared in _purged(table_life.InFullName):
         delete(database, declared.table, name_changes.rows_of_network(declared, network))
@@ -82,6 +84,7 @@ def _purge(database: Database, network: str) -> dict[str, int]:
     for declared in _purged(table_life.InRecord):
         is_own_record = _is_of_network(database, declared.table, network)
         counts[declared.name] = delete(database, declared.table, is_own_record)
+
     # The calls of purged messages end now, and whoever waits for them reads these records.
     is_purged = SQL(IS_UNRUN) & CallRow.error.startswith(f"{PURGED}:")
     is_left = CallRow.id.in_(SlotRow.select(SlotRow.call_id))

@@ -79,6 +79,7 @@ def insert_schedule(database: Database, stored: StoredSchedule) -> None:
 def _stored(row: Sequence[Any]) -> StoredSchedule:
     id_, socket, key, tags, timed_at, handled_until, check_at, *definition = row
     cron, every, at, timezone, catchup, overlap, paused, *payload = definition
+
     schedule = Schedule(
         cron=cron,
         every=every,

@@ -460,6 +460,7 @@ def _keyed_calls(database: Database, key: str, *, with_webhooks: bool) -> list[K
     row = SocketRow
     # Each scope comes with the queue to which its calls are sent.
     scopes = list[tuple[str, str]]()
+
     tasks = select(database, [TaskRow.network, TaskRow.processor, TaskRow.name, TaskRow.module])
     modules = {task[:3]: task[3] for task in tasks}
     history = name_changes.history(database)
@@ -467,11 +468,13 @@ def _keyed_calls(database: Database, key: str, *, with_webhooks: bool) -> list[K
     sockets = select(database, fields)
     networks = {network for network, *_ in sockets}
     network_scopes = {network: history.network_scope(network) for network in networks}
+
     for network, processor, task, queue, scope in sockets:
         scopes += [(scope or queue, queue), (f"{network_scopes[network]}.canvas", "")]
         if module := modules.get((network, processor, task)):
             prefixes = "", network_scopes[network]
             scopes += [(f"function/{prefix}/{module}.{task}", queue) for prefix in prefixes]
+
     if with_webhooks:
         scopes += select(database, [row.id, row.queue], SQL("spec").contains('"webhook":{'))
     # Where a renaming changed the scope, earlier calls have IDs from the former name.
@@ -482,6 +485,7 @@ def _keyed_calls(database: Database, key: str, *, with_webhooks: bool) -> list[K
                 for name, queue in scopes
                 if covers(change.new, name)
             }
+
     calls = {keyed_call_id(scope, key): queue for scope, queue in scopes}
     reused = look_up(database, _REUSED, [(id_,) for id_ in calls])
     calls |= {latest: calls[first] for first, latest in reused}

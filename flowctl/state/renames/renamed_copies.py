@@ -82,6 +82,7 @@ def copies(database: Database, network: str, old: str, new: str) -> list[Renamed
     is_copy = _SPEC.contains('"original":{')
     rows = select(database.unlimited, _FIELDS, is_copy, order=_FIELDS[:2])
     known = [(user, name, spec.original) for user, name, spec in rows if spec.original]
+
     renamed_copies: list[RenamedCopy] = []
     renamed = [(network, old, new)]
     for renamed_in, was, becomes in renamed:  # copies of copies are appended
@@ -92,6 +93,7 @@ def copies(database: Database, network: str, old: str, new: str) -> list[Renamed
                 original = replace(former, name=becomes)
             else:
                 continue
+
             copy = RenamedCopy(
                 network=user,
                 old=name,
@@ -101,6 +103,7 @@ def copies(database: Database, network: str, old: str, new: str) -> list[Renamed
             )
             renamed_copies.append(copy)
             renamed.append((user, name, copy.new))
+
     return renamed_copies
 
 

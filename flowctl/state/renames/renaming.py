@@ -125,18 +125,22 @@ class Renaming(Repository):
         processors = flow_queries.processors(self.database, *where)
         known: set[str] = {address_of(network, processor.name) for processor in processors}
         _check_names(known, "processor", address_of(network, old), address_of(network, new))
+
         renamed_links.rename(
             self.database,
             processor_address_prefix(network, old),
             processor_address_prefix(network, new),
         )
+
         plugs = flow_queries.plugs(self.database, PlugRow.network == network)
         for processor in processors:
             changed = renamed_processor(with_own_steps(processor.spec, network), old, new)
             self._processor(network, processor.spec, changed)
+
         sockets = next(processor.spec.sockets for processor in processors if processor.name == old)
         for socket in sockets:
             self._move_socket(network, socket.name, old, new)
+
         joins = wait_all_sockets(processor.spec for processor in processors)
         names = {}
         for plug in plugs:
@@ -145,6 +149,7 @@ class Renaming(Repository):
             changed_plug = structs.replace(changed_plug, name=name)
             self._plug(network, plug.spec, changed_plug)
             names[plug.name] = plug_name(changed_plug)
+
         embedded_networks.follow_renaming(
             self.database,
             processor_address_prefix(network, old),
@@ -152,6 +157,7 @@ class Renaming(Repository):
             names,
         )
         self._follow_in_recipe(network, old, new, names)
+
         lock = exactly(ObjectLockRow, network=network, kind="processor", name=old)
         update(self.database, ObjectLockRow, lock, name=new)
         name_changes.follow_processor(self.database, network, old, new)
@@ -162,6 +168,7 @@ class Renaming(Repository):
                 processor_queue_prefix(network, new),
             )
         name_changes.confirm_names(self.database, network)
+
         record(self.database, "processor", new, "renamed", f"formerly {old}", network)
         bump_revision(self.database, network)
 
@@ -229,9 +236,11 @@ class Renaming(Repository):
         names = {name for (name,) in select(self.database, [NetworkRow.name])}
         _check_names(names, "network", old, new)
         rollout_versions.refuse_renaming(self.database, old)
+
         is_copy = bool(Environments(self.database).of(old))
         self.assign_environment(new, environment_in_name(new) if is_copy else "")
         follows_deleted = deleted_networks.close_records(self.database, new)
+
         renamed_links.rename(self.database, address_prefix(old), address_prefix(new))
         renamed_copies.rename_network(self.database, old, new)
         embedded_networks.follow_renaming(self.database, address_prefix(old), address_prefix(new))
@@ -239,6 +248,7 @@ class Renaming(Repository):
             self.database, *exactly(ProcessorRow, network=old)
         ):
             self._processor(old, processor.spec, with_own_steps(processor.spec, old))
+
         # The database renames it in the tables of its objects, too.
         where = exactly(NetworkRow, name=old)
         update(self.database, NetworkRow, where, name=new, **write_stamp(self.database))
@@ -249,11 +259,13 @@ class Renaming(Repository):
             )
         name_changes.rename(self.database, queue_prefix(old), queue_prefix(new))
         name_changes.confirm_names(self.database, new)
+
         self._move_entries(old, new, follows_deleted=follows_deleted)
         tags.rename_network(self.database, old, new)
         self._replace_secrets(new, secrets)
         follow_network(self.database, old, new)
         ProjectFiles(self.database).rename(old, new)
+
         record(self.database, "network", new, "renamed", f"formerly {old}", new)
         bump_revision(self.database, new)
 

@@ -105,6 +105,7 @@ def encode_properties(properties: Mapping[str, Any], mode: int) -> bytes:
     """
     flags = MODE
     content_type = correlation = reply_to = message_id = stamp = table = b""
+
     if (text := properties.get("content_type")) is not None:
         flags |= CONTENT_TYPE
         content_type = _short(text)
@@ -123,6 +124,7 @@ def encode_properties(properties: Mapping[str, Any], mode: int) -> bytes:
     if (seconds := properties.get("timestamp")) is not None:
         flags |= TIMESTAMP
         stamp = _LONG.pack(seconds)
+
     head = _FLAGS.pack(flags) + content_type + table + _SHORTS[mode]
     return head + correlation + reply_to + message_id + stamp
 
@@ -225,16 +227,19 @@ def _decode(data: bytes, at: int) -> Whole:
     kind, channel, size, method = _METHOD.unpack_from(data, at)
     if kind != 1 or method != _DELIVER_METHOD:
         raise _NotDecodable
+
     header = at + size + 8
     if len(data) < header + _CONTENT.size:
         raise _Partial
     kind, header_channel, length, class_, _, body_size, flags = _CONTENT.unpack_from(data, header)
     if (kind, header_channel, class_) != (2, channel, _BASIC):
         raise _NotDecodable
+
     start = header + length + 8
     body, end = _read_body(data, start, channel, body_size)
     if not data[header - 1] == data[start - 1] == data[end - 1] == END[0]:
         raise _NotDecodable
+
     consumer, at = read_short(data, at + _METHOD.size)
     number, redelivered = _NUMBER.unpack_from(data, at)
     properties = read_properties(data, header + _CONTENT.size, start - 1, flags)
@@ -250,20 +255,24 @@ def _read_body(data: bytes, at: int, channel: int, size: int) -> tuple[bytes, in
     end = at + _FRAME.size + size
     if size and end < len(data) and _FRAME.unpack_from(data, at) == (3, channel, size):
         return data[end - size : end], end + 1  # one frame, as nearly always
+
     parts: list[bytes] = []
     left = size
     while left > 0:
         if len(data) < at + _FRAME.size:
             raise _Partial if size <= SMALL else _NotDecodable
+
         kind, frame_channel, length = _FRAME.unpack_from(data, at)
         if kind != 3 or frame_channel != channel or length > left:
             raise _NotDecodable
+
         end = at + _FRAME.size + length
         if len(data) <= end:
             raise _Partial if size <= SMALL else _NotDecodable
         parts.append(data[at + _FRAME.size : end])
         at = end + 1
         left = left - length
+
     if len(data) < at:
         raise _Partial
     return (parts[0] if len(parts) == 1 else b"".join(parts)), at
@@ -305,15 +314,18 @@ class Contents:
                 return False
             self._begun[channel] = _Begun(method, data[at + _METHOD.size : end - 1])
             return True
+
         begun = self._begun.get(channel) if kind in (2, 3) else None
         if begun is None:
             return False
+
         if kind == 2:
             *_, begun.left, flags = _CONTENT.unpack_from(data, at)
             begun.properties = read_properties(data, at + _CONTENT.size, end - 1, flags)
         else:
             begun.parts.append(data[at + _FRAME.size : end - 1])
             begun.left -= len(begun.parts[-1])
+
         if begun.left > 0:
             return True
         del self._begun[channel]

@@ -178,6 +178,7 @@ class Stream(AbstractStreamProtocol):
         """Extract the contents, and pass the frames between them to pika, in order."""
         self._count_received(len(data))
         data = self._came + data if self._came else data
+
         # `at` is the next frame; the bytes from `done` to `at` are frames that pika has yet to get.
         at = done = 0
         try:
@@ -194,6 +195,7 @@ class Stream(AbstractStreamProtocol):
                     elif content is not True and (reader := self._readers.get(content.channel)):
                         reader(content)
                 at = end
+
             start = done
             done = at
             if start < at:

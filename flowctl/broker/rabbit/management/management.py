@@ -147,6 +147,7 @@ class RabbitAccounts:
         """
         if reserved := RESERVED.intersection(account.networks):
             raise InvalidInput(f"an account cannot be limited to network {min(reserved)}")
+
         for network in filterfalse(is_pattern, account.networks):
             exchange = network_exchange(queue_prefix(network))
             self._request("PUT", "exchanges", self._vhost, exchange, json=_DIRECT)
@@ -155,6 +156,7 @@ class RabbitAccounts:
             key = {"routing_key": queue}
             self._request("PUT", "exchanges", self._vhost, exchange, json=_DIRECT)
             self._request("POST", "bindings", self._vhost, "e", exchange, "q", queue, json=key)
+
         granted = permissions_of(account)
         present = self._request("GET", "users", account.name) or {}
         login = {"password": password} if password else _login(present)
@@ -163,6 +165,7 @@ class RabbitAccounts:
             tags.append(MONITORING)
         if granted.is_administrator:
             tags.append(_ADMINISTRATOR)
+
         self._put_user(account.name, login, tags)
         self._permit(account.name, **{key: getattr(granted, key) for key in _PATTERNS})
 
@@ -287,6 +290,7 @@ class RabbitAccounts:
         address = "/".join([self._base, "api", *(quote(part, safe="") for part in path)])
         url = f"{address}?{urlencode(query)}"
         body = None if json is None else json_values.dump(json).encode()
+
         try:
             answer = http_exchange.exchange(
                 method, url, self._headers, body, self._timeout, self._tls
@@ -306,10 +310,12 @@ class RabbitAccounts:
                 remedy="run `rabbitmq-plugins enable rabbitmq_management` on its host, "
                 "or give the address with --management",
             ) from error
+
         if answer.status == HTTPStatus.NOT_FOUND and method != "PUT":
             return None
         if answer.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
             raise self._permission_error("was refused")
+
         text = answer.body.decode(errors="replace")
         if answer.status >= HTTPStatus.MULTIPLE_CHOICES:
             raise BrokerUnavailable(

@@ -51,15 +51,18 @@ def permissions_of(account: Account) -> Permissions:
         return Permissions(
             configure=_pattern(*declared), write=_pattern(*_OWN, _DEFAULT), read=_pattern(*_OWN)
         )
+
     if is_unlimited(account):
         return Permissions(
             configure=EVERYTHING, write=EVERYTHING, read=EVERYTHING, is_administrator=True
         )
+
     if account.role in LIMITED:
         queues = queues_of(account)
         names = (*queues, *map(socket_exchange, queues), PROBE)
         write = _pattern(*(f"{re.escape(name)}$" for name in names))
         return Permissions(configure=NOTHING, write=write, read=NOTHING)
+
     network = f"({'|'.join(map(_network_pattern, account.networks))})" if account.networks else _ANY
     sending = [rf"{re.escape(NETWORK)}{network}$", rf"{re.escape(PROBE)}$"]
     if account.role is Role.APPLICATION:  # a former caller sends on until it has a new context

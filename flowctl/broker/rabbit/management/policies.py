@@ -72,6 +72,7 @@ def effects(policy: QueuePolicy) -> Iterator[Effect]:
             yield Effect(key, "the oldest messages are dropped")
     if "overflow" in definition and not refuses and "x-max-length" in policy.arguments:
         yield Effect("overflow", "the oldest messages are dropped")
+
     is_kept = "x-dead-letter-routing-key" in policy.arguments
     consequence = "become dead letters" if is_kept else "are dropped"
     if "message-ttl" in definition:
@@ -82,5 +83,6 @@ def effects(policy: QueuePolicy) -> Iterator[Effect]:
             f"messages that were often read or returned {consequence}",
             not is_kept,
         )
+
     if "expires" in definition:
         yield Effect("expires", "unused queues are deleted with their messages")
