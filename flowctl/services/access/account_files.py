@@ -83,10 +83,12 @@ def read(text: str, place: str) -> AccountFile:
         document = json.loads(text) if is_json else toml_source.parse(text, place).document
     except ValueError as error:
         raise InvalidInput(f"{place}: invalid JSON: {error}") from None
+
     remedy = "give the whole output of `flowctl user add`"
     listed = contexts_in(document, Path(place))
     if not listed:
         raise InvalidInput(f"{place} contains no context", remedy=remedy)
+
     table = document.get("certificates", {})
     if not isinstance(table, dict) or not all(_public_parts(str(pem)) for pem in table.values()):
         raise InvalidInput(f"{place} contains a damaged certificate", remedy=remedy)

@@ -263,12 +263,14 @@ def renew_permissions(control: Control, accounts: Sequence[Account]) -> str:
     """
     if not accounts or not control.settings.shared:
         return ""
+
     try:
         users = _users(control, configured_management())
     except Unavailable as error:
         return (
             f"{first_of([account.name for account in accounts])} {_AFTER_UPDATE}: {error.message}"
         )
+
     unchanged = []
     for account in accounts:
         try:
@@ -278,6 +280,7 @@ def renew_permissions(control: Control, accounts: Sequence[Account]) -> str:
                 users.disconnect(account.name)
         except (Conflict, InvalidInput, Unavailable):
             unchanged.append(account.name)
+
     return f"{first_of(unchanged)} {_AFTER_UPDATE}" if unchanged else ""
 
 

@@ -69,6 +69,7 @@ def end(control: Control, network: str) -> None:
     """
     if not (logins := _former_logins(control, network)):
         return
+
     store = control.store
     users = (control.token, store.accounts.current())
     if any(user and not user.may(Right.ADMINISTER) for user in users):
@@ -81,6 +82,7 @@ def end(control: Control, network: str) -> None:
         )
     if any(network in account.networks for account in store.accounts.list_accounts()):
         accounts.check_changeable(control)
+
     changed = store.journal.run_locked(lambda: _remove(control, network))
     accounts.renew_permissions(control, changed)
 
@@ -99,13 +101,16 @@ def _remove(control: Control, network: str) -> list[Account]:
     store = control.store
     if any(present.name == network for present in store.flows.networks()):
         return []
+
     tokens = [token for token in store.tokens.list_tokens() if network in token.networks]
     limited = [account for account in store.accounts.list_accounts() if network in account.networks]
     changed = [_without_network(account, network) for account in limited]
+
     for token in tokens:
         store.tokens.limit(_without_network(token, network))
     if changed:
         store.accounts.run_locked(lambda: list(map(store.accounts.update, changed)))
+
     objects = (
         *(f"token/{token.name}" for token in tokens),
         *(f"user/{account.name}" for account in changed),

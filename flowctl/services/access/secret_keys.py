@@ -82,6 +82,7 @@ def add(path: Path, private: str) -> None:
         Misconfigured: it cannot be written, or contains something else; it is unchanged.
     """
     read(path)
+
     try:
         path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         # Appended, so that two users who add a key at the same time keep both.
@@ -94,6 +95,7 @@ def add(path: Path, private: str) -> None:
                     f"cannot add a key to {path}: it is in UTF-16 or UTF-32",
                     remedy="save it as UTF-8",
                 )
+
             # A key that was pasted from a password manager has no line break.
             separator = "\n" if present and not present.endswith(b"\n") else ""
             _append_whole(descriptor, f"{separator}{private}\n".encode(), len(present))

@@ -119,15 +119,18 @@ def list_secrets(control: Control, network: str = "") -> list[ListedSecret]:
     """
     network = scope(control, network)
     users = defaultdict[tuple[str, str], list[str]](list)
+
     # During a rollout, the previous code still runs and needs its secrets.
     stable = control.store.secrets.of_stable_sides(network)
     for processor in control.store.flows.processors(network):
         previous = stable.get((processor.network, processor.name), ())
         for name in processor.spec.all_secrets().union(previous):
             users[processor.network, name].append(processor.name)
+
     stored = {
         (entry.network, entry.name): entry for entry in control.store.secrets.list_secrets(network)
     }
+
     listed = []
     for key in sorted(stored.keys() | users.keys()):
         secret = stored.get(key)
@@ -140,6 +143,7 @@ def list_secrets(control: Control, network: str = "") -> list[ListedSecret]:
                 updated_by=secret.updated_by if secret else "",
             )
         )
+
     return listed
 
 
@@ -161,6 +165,7 @@ def delete(control: Control, address: str, *, force: bool = False) -> str:
     """
     network, name = _address(control, address)
     control.may_write(Right.DEVELOP, network)
+
     stored = {
         secret.name: secret.used_by
         for secret in list_secrets(control, network)
@@ -172,6 +177,7 @@ def delete(control: Control, address: str, *, force: bool = False) -> str:
             f"{first_of(users)}",
             remedy="remove it from their recipe, or add --force; they cannot run without it",
         )
+
     _change_and_record(
         control, "rm", network, name, lambda: control.store.secrets.delete(network, name)
     )
@@ -278,6 +284,7 @@ def renew(control: Control, spec: NetworkSpec, environ: Mapping[str, str]) -> li
     variables = _variables(spec)
     warnings = []
     stored = {secret.name: secret for secret in control.store.secrets.list_secrets(spec.name)}
+
     for name, variable in sorted(variables.items()):
         value = environ.get(variable)
         if name in stored and stored[name].fingerprint != _OF_VARIABLE:
@@ -289,6 +296,7 @@ def renew(control: Control, spec: NetworkSpec, environ: Mapping[str, str]) -> li
             _set_from_variable(control, address_of(spec.name, name), variable, value)
         elif name in stored:
             warnings.append(f'{variable} is not set, so secret "{name}" keeps its earlier value')
+
     return warnings
 
 

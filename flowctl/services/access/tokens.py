@@ -43,6 +43,7 @@ def add(
     if not re.fullmatch(NAME, name):
         raise InvalidInput(f'invalid name "{name}"', remedy="use letters, digits, - and _")
     callers.check_limits(control, networks)
+
     now = control.clock.now()
     secret = PREFIX + secrets.token_urlsafe(32)
     token = Token(
@@ -54,7 +55,9 @@ def add(
         expires_at=now + timedelta(seconds=lifetime) if lifetime else None,
     )
     token = callers.limited_to(control, token, sockets)
+
     control.store.tokens.add(token, digest(secret))
+
     change_log.note(
         control,
         "add",

@@ -74,15 +74,18 @@ def _problem(socket: Socket, payloads: Sequence[Payload], is_delivery: bool) -> 
     """Return what is wrong with the arguments in payloads; empty if nothing is."""
     if not (socket.task and socket.task.result) or socket.spec.wait_all:
         return ""
+
     arguments = socket.task.arguments
     named = {declared.name: declared for declared in arguments if declared.kind != "VAR_KEYWORD"}
     catch_all = next((declared for declared in arguments if declared.kind == "VAR_KEYWORD"), None)
     needed = [declared.name for declared in arguments if not declared.has_default]
+
     if socket.spec.join.field and any(payload.content_type != ARGUMENTS for payload in payloads):
         # The others come from elsewhere, and only the worker knows what a value without a name
         # fills.
         needed = []
         payloads = [payload for payload in payloads if payload.argument]
+
     try:
         for values in _calls(arguments, payloads):
             check_names(values, values if catch_all or is_delivery else named, needed, "argument")
@@ -95,6 +98,7 @@ def _problem(socket: Socket, payloads: Sequence[Payload], is_delivery: bool) -> 
         return str(error)
     except ValueError:  # such as a pattern that only Python can read: the task decides
         pass
+
     return ""
 
 

@@ -95,20 +95,24 @@ def send(
     """
     chosen = balance(control, targets, len(payloads))
     ids = list(ids or call_ids("", "", range(len(payloads))))
+
     accepted: list[CallId] = []
     for target in targets:
         positions = [index for index, socket in enumerate(chosen) if socket is target]
         share = [payloads[index] for index in positions]
         share_ids = [ids[index] for index in positions]
+
         try:
             sent = calls.send(control, target, share, options, ids=share_ids)
         except FlowError as error:
             if not target.spec.named_by:  # the error has the IDs of events already
                 error.note_send(ids, accepted)
             raise
+
         accepted += sent
         for index, call_id in zip(positions, sent, strict=True):
             ids[index] = call_id
+
     return list(zip(ids, chosen, strict=True))
 
 

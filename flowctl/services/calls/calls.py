@@ -233,8 +233,10 @@ def reuse_key(
     ids = [message.id for message in prepared if message.keyed]
     if not ids:
         return KeyCheck(prepared)
+
     control.may_send(socket.network, socket.name)
     traffic = control.store.traffic
+
     # Messages are accepted while the database is unavailable; workers check the key in any case.
     with suppress(StateUnavailable), within(keys.TIMEOUT):
         ended = traffic.calls.ended_calls(ids)
@@ -242,17 +244,20 @@ def reuse_key(
         cancelled_messages = traffic.cancels.find_cancelled(
             [Cancellable.of_message(message, recipient) for message in prepared]
         ).keys()
+
         unrun_ids = {call.id for call in ended if call.is_unrun and not _timed_out_in_join(call)}
         if to_reopen := sorted(unrun_ids - cancelled_messages):
             traffic.retries.restore(to_reopen, sent_at=prepared[0].sent_at)
             with suppress(StateDenied):  # the worker replaces them in any case
                 traffic.keys.forget_inputs(socket.network, to_reopen)
+
         run_statuses = {call.id: call.status for call in ended if call.id not in unrun_ids}
         delayed_ids = stored_calls.find_delayed(control, socket.queue, ids)
         withheld_ids = delayed_ids.union(run_statuses if delay else ())
         if socket.spec.queue.max_length:
             # A reopened call is `QUEUED` even if the queue has refused its message.
             withheld_ids |= traffic.calls.dequeued_ids(ids) - set(to_reopen)
+
         # A failure in a cancelled run can no longer be retried.
         cancelled_ids: set[str] = {
             id_ for id_ in ids if id_ in cancelled_messages and id_ not in run_statuses
@@ -266,10 +271,12 @@ def reuse_key(
         cancelled_ids |= {
             id_ for id_, status in run_statuses.items() if status is CallStatus.CANCELLED
         }
+
         return KeyCheck(
             [message for message in prepared if message.id not in withheld_ids],
             [id_ for id_ in ids if id_ in cancelled_ids],
         )
+
     return KeyCheck(prepared)
 
 
@@ -347,6 +354,7 @@ def _check_join_field(socket: Socket, payloads: Sequence[Payload]) -> None:
     given_arguments = {payload.argument for payload in payloads}
     if _are_arguments(payloads) and set(needs(parameters)) <= given_arguments:
         return
+
     for payload in payloads:
         names = [payload.argument] if payload.argument else needs(parameters) or [""]
         may_match = any(
@@ -557,6 +565,7 @@ def refuse_slow(call_filter: CallFilter) -> None:
     )
     if not key or key in SORTED_AT_ONCE or (key in SORTED_IF_FEW and is_filtered):
         return
+
     with_filter = ", ".join(SORTED_IF_FEW)
     always = ", ".join(SORTED_AT_ONCE)
     if key in SORTED_IF_FEW:
@@ -610,12 +619,15 @@ def with_connected(
     traced = list(run_calls)
     runs = {traced[0].run_id}
     unread = list(traced)
+
     while further := continuing_runs(control, unread, runs):
         runs.update(further)
         unread = [call for run_id in further for call in traffic.calls.run(run_id)]
         traced = unread + traced  # the run that continues comes first
+
     if not with_senders:
         return traced
+
     known = {call.id: call for call in traced}
     joining = [call.id for call in traced if call.argument or call.plug or not call.parent]
     for _, other_id in traffic.joins.links(joining, JOINED_WITH)[:_MOST_LINKS]:
@@ -624,4 +636,5 @@ def with_connected(
         ):
             known[call.id] = structs.replace(call, output="")
             other_id = call.parent
+
     return list(known.values())

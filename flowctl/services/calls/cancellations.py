@@ -301,6 +301,7 @@ def outcome(control: Control, call_id: CallId, unconfirmed: tuple[str, ...] = ()
     is_held = bool(stored_calls.held_queue(control, call_id))
     with suppress(NotFound):
         call = control.store.traffic.calls.get(call_id)
+
     cleans_up = call is not None and _cleans_up(control, call)
     awaits_release = call is not None and call.status is CallStatus.WAITING and is_held
     if call and call.status in _TOO_LATE and not (awaits_release or cleans_up):
@@ -311,6 +312,7 @@ def outcome(control: Control, call_id: CallId, unconfirmed: tuple[str, ...] = ()
                 "with all queued calls"
             ),
         )
+
     unconfirmed = (
         () if call and is_over(control, call) else _unconfirmed_for(control, call_id, unconfirmed)
     )

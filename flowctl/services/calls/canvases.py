@@ -142,12 +142,15 @@ def prepare(
     if options.lifetime:
         remedy = "set `queue: {ttl: ...}` on its tasks"
         raise InvalidInput("a composition cannot expire", remedy=remedy)
+
     program, home_network, step_sockets = resolve_canvas(control, whole(program), network)
     payloads = sendable(control, home_network, payloads)
     now = control.clock.now()
     reply_to = control.broker.reply_address(home_network) if expects_reply else ""
+
     ids = _ids(control, home_network, options, range(first, first + len(payloads)))
     ids, restart = _plan_restart(control, ids, options, home_network, step_sockets)
+
     name = COMPOSITION if isinstance(program, Guard | Deadline) else name_of(program)
     attributes = run_attributes(with_current_span(options))
     canvases = [
@@ -164,6 +167,7 @@ def prepare(
         )
         for id_ in ids
     ]
+
     hide_input = any(socket.spec.hide_input for socket in step_sockets)
     launches = [
         _launch(canvas, payload, now, hide_input=hide_input)
@@ -171,6 +175,7 @@ def prepare(
     ]
     keyed = zip(ids, payloads, strict=True) if options.key else ()
     inputs = {id_: fingerprint_of_canvas(program, payload) for id_, payload in keyed}
+
     return PreparedCanvases(
         tuple(launches),
         tuple(step_sockets),
@@ -314,18 +319,21 @@ def resolve_canvas(
     targets = {
         name: sockets.find_target(control, _address(name, network)) for name in sorted(socket_names)
     }
+
     for name, socket in targets.items():
         if isinstance(socket, EntrySocket):
             raise InvalidInput(
                 f"{name} is a network, which cannot be a step of a canvas",
                 remedy="connect it with plugs",
             )
+
     networks = {socket.network for socket in targets.values()}
     if network and network not in networks:  # the sender may know a former name
         network = control.store.renaming.history().present(queue_prefix(network)).removesuffix(".")
     home_network = network or (
         networks.pop() if len(networks) == 1 else object_names.the_network(control)
     )
+
     named: dict[str, str] = {
         name: socket.name if socket.network == home_network else socket.address
         for name, socket in targets.items()

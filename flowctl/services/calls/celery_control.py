@@ -58,15 +58,18 @@ def answer(
         raise Refused(f'flowctl\'s workers have no command "{method}"; {effect}')
     if effect == UNKNOWN:
         return _pass_on(control, network, command)
+
     arguments = dict(command.get("arguments") or {})
     if method in ("revoke", "terminate"):
         interrupts = method == "terminate" or bool(arguments.get("terminate"))
         for task_id in _as_list(arguments["task_id"]):
             for call_id in _open_calls(control, network, str(task_id)):
                 revoke(call_id, interrupts)
+
     # Celery adds a ticket to a command whose sender waits for replies.
     if not command.get("ticket"):
         return {}
+
     workers = _addressed(control, network, command)
     return {
         name: _REPLIES[method](Node(control, name, deployment, arguments, workers))
@@ -81,12 +84,14 @@ def _pass_on(control: Control, network: str, command: Mapping[str, Any]) -> dict
     """
     workers = _addressed(control, network, command)
     ticket = command.get("ticket") or ""
+
     # First, so that no command runs for a sender that may not read its replies.
     replies = {
         name: celery_commands.read_reply(control, network, deployment.name, ticket)
         for name, deployment in workers.items()
         if ticket
     }
+
     if "message" in command:
         if not celery_commands.is_registered(control, network, command["method"]):
             raise Refused(
@@ -95,6 +100,7 @@ def _pass_on(control: Control, network: str, command: Mapping[str, Any]) -> dict
             )
         for deployment in workers.values():
             celery_commands.post(control, network, deployment.name, command["message"], ticket)
+
     return replies
 
 
@@ -108,10 +114,12 @@ def _addressed(control: Control, network: str, command: Mapping[str, Any]) -> di
     names = command.get("destination")
     if not names:
         return workers
+
     addressed = {name: deployment for name, deployment in workers.items() if name in names}
     processors = control.store.flows.processors(network)
     scaled = {processor.name for processor in processors if processor.spec.scale}
     fixed = {processor.name for processor in processors if processor.spec.concurrency} - scaled
+
     if _USUAL_NAME not in fixed:
         for name, deployment in sorted(
             workers.items(), key=lambda item: item[1].processor in scaled
@@ -119,6 +127,7 @@ def _addressed(control: Control, network: str, command: Mapping[str, Any]) -> di
             alias = f"{_USUAL_NAME}@{name.partition('@')[2]}"
             if alias in names:
                 addressed.setdefault(alias, deployment)
+
     return addressed
 
 
@@ -158,9 +167,11 @@ def _serving(control: Control, network: str) -> dict[str, Deployment]:
         if agent.status in (AgentStatus.RUNNING, AgentStatus.DRAINING)
         and agent.heartbeat_at > since
     }
+
     celery_processors = {
         p.name for p in control.store.flows.processors(network) if p.spec.source.celery
     } - {BEAT_PROCESSOR}
+
     by_name: dict[str, Deployment] = {}
     for deployment in fleet.deployments(network):
         is_running = deployment.status in (DeploymentStatus.RUNNING, DeploymentStatus.UPDATING)

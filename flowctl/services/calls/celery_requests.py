@@ -50,9 +50,11 @@ def active(node: Node) -> list[Request]:
     )
     records = node.control.store.traffic.calls
     calls = [call for call in records.page(running)[0] if call.agent == node.deployment.agent]
+
     inputs: Mapping[str, Value | None] = {}
     with suppress(Denied):  # an account with hidden payloads
         inputs = records.inputs([call.id for call in calls]) if calls else {}
+
     sockets = {s.name: s for s in node.control.store.flows.sockets(network, processor)}
     return [
         _request(node, call.id, sockets.get(call.socket), inputs.get(call.id))
@@ -96,12 +98,14 @@ def _request(node: Node, call_id: str, socket: Socket | None, value: Value | Non
     args, kwargs, entry = _unpacked(value)
     task = entry.get("task") or (socket.spec.task if socket else "")
     queue = (socket and socket.spec.celery_queue) or node.deployment.processor
+
     is_hidden = socket is None or socket.spec.hide_input or (value and is_hidden_by_sender(value))
     if is_hidden or args is None:
         args = kwargs = USUAL_STAND_IN
     elif node.arguments.get("safe") or "body" in entry:  # only executors decode other formats
         args = entry.get("argsrepr") or repr(tuple(args))
         kwargs = entry.get("kwargsrepr") or repr(kwargs)
+
     delivery = {"exchange": "", "routing_key": queue, "priority": None, "redelivered": False}
     return {
         "id": entry.get("id") or task_id_of(call_id),

@@ -56,18 +56,21 @@ def read(control: Control, network: str, call_id: str) -> TaskState | None:
         call = calls.successor_of(control, traffic.calls.get(call_id))
     if call and call.network != network:
         return None
+
     numbers = range(1, call.attempt + 1 if call else 1)
     attempts = [attempt_id(call.id, number) for number in numbers if call]
     records = traffic.entries.records(network, [call_id, *attempts], is_confined=True)
     entries = {record.id: record.body for record in records if record.body}
     given = Value(entries[call_id].encode()) if call_id in entries else None
     given = given or _recorded_input(control, call_id, call)
+
     if call is None:
         if given is None:
             return None
         state = TaskState(input=_python_value(control, given))
         is_cancelled = calls.is_dropped(control, [CallId(call_id)], Recipient(network))
         return state._replace(status="FAILED", attempts=[_CANCELLED]) if is_cancelled else state
+
     status = _STATUSES.get(call.status, "READY")
     result = traffic.calls.result(call.id) if status == "SUCCESSFUL" else None
     return TaskState(

@@ -155,19 +155,23 @@ def explain_kind(control: Control, kind: ErrorKind, error: str, within: CallFilt
     network, socket, exception = kind
     processor = processor_of(socket)
     which = replace(within, network=network, processor=processor, socket=socket, ran_by=())
+
     draw = control.store.call_samples.draw
     failed = draw(replace(which, status=(CallStatus.FAILED,)), _FAILED_SAMPLE, exception)
     successful = draw(replace(which, status=(CallStatus.FINISHED,)), _SUCCESSFUL_SAMPLE)
+
     try:
         comparison = compare(
             _with_inputs(control, failed), _with_inputs(control, successful), error
         )
     except StateDenied:
         comparison = compare(failed, successful, error, has_inputs=False)
+
     with suppress(NotFound):
         if control.store.flows.processor(processor, network).spec.track is not Track.ALL:
             note = f"successful calls are recorded only with `track: all`, which {processor} lacks"
             comparison = comparison._replace(notes=(*comparison.notes, note))
+
     return Explanation(
         network=network, socket=socket, type=exception, error=error, **comparison._asdict()
     )

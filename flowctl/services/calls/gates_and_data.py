@@ -51,6 +51,7 @@ def gates(control: Control, network: str = "") -> list[GateRow]:
     ]
     entries = {gate.id: _entries(control, gate) for gate in all_gates}
     held = queues.count_waiting(control, [name for names in entries.values() for name in names])
+
     return [
         GateRow(
             name=gate.name,

@@ -57,12 +57,14 @@ def decompress(body: bytes, encoding: str, limit: int) -> bytes:
         return body
     if name not in ("gzip", "x-gzip"):
         raise UnsupportedType(f'cannot read Content-Encoding "{name}"', remedy="use gzip, or none")
+
     try:
         plain = gzip.GzipFile(fileobj=io.BytesIO(body)).read(limit + 1)
     except (OSError, EOFError, zlib.error) as error:
         raise InvalidInput(
             f"the body is not valid gzip: {error}", remedy="compress it, or omit Content-Encoding"
         ) from error
+
     if len(plain) > limit:
         raise TooLarge(
             f"the decompressed request is larger than {limit:,} bytes",
@@ -99,17 +101,20 @@ def payload_of(
     header = MimeHeaders()
     header["content-type"] = content_type[:_MAX_HEADER]
     charset = _parameter(header, "charset")
+
     if kind == MULTIPART:
         return _form(_parts(body, _parameter(header, "boundary")))
     if is_form(body, content_type):
         return _form(_fields(body, charset))
     if not is_text_or_bytes(content_type):
         return _json(_text(body, charset) if charset and body else body or b"null", read_json)
+
     if kind.endswith(("/xml", "+xml")):
         declared = _XML_CHARSET.match(body)
         return calls.text_payload(
             _text(body, charset or (declared[1].decode() if declared else ""))
         )
+
     is_text = kind.startswith("text/")
     return calls.text_payload(_text(body, charset)) if is_text else calls.bytes_payload(body)
 
@@ -186,21 +191,25 @@ def _parts(body: bytes, boundary: str) -> Iterator[tuple[str, object]]:
             "the form does not end with its boundary", remedy="let the client set Content-Type"
         )
     _check_count(fields.count(delimiter))
+
     for part in fields.split(delimiter)[1:]:
         head, gap, content = part.partition(b"\r\n\r\n")
         is_valid = gap and len(head) <= _MAX_HEADER
         headers = HeaderParser().parsestr(
             head.lstrip().decode(errors="replace") if is_valid else ""
         )
+
         is_file = headers.get_param("filename", None, "content-disposition") is not None
         name = _parameter(headers, "name", "content-disposition") or ("file" if is_file else "")
         if not name:
             raise InvalidInput("a field of the form has no name", remedy="see RFC 7578")
+
         kind = headers.get_content_type()
         content = _decoded(content, headers)
         if not is_file and (kind.startswith("text/") or kind.endswith(("json", "xml"))):
             yield name, _text(content, _parameter(headers, "charset"))
             continue
+
         filename = _parameter(headers, "filename", "content-disposition")
         text = base64.b64encode(content).decode()
         yield name, {"filename": filename, "content_type": kind, "content": text}

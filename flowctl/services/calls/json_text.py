@@ -102,6 +102,7 @@ def _repeated_key(text: str) -> str:
     # For each open object, its keys with their positions; None for an open list.
     levels: list[dict[str, int] | None] = []
     before = ""
+
     for token in re.finditer(_TOKEN, text):
         mark = token[0][0]
         if mark in "{[":
@@ -116,6 +117,7 @@ def _repeated_key(text: str) -> str:
                     f"the key {token[0]} is already at {_position_text(text, first)}"
                 )
         before = mark
+
     return "an object has a duplicate key"
 
 

@@ -40,10 +40,12 @@ def save(
     run_time_schedules.check_key(new.key)
     schedule = run_time_schedules.checked(new.schedule)
     control.may_send(socket.network, socket.name)
+
     now = control.clock.now()
     due = next_due(schedule, now)
     if due is None:
         _refuse_ended(control, ScheduleFilter(socket=socket.queue, key=new.key), schedule)
+
     stored = StoredSchedule(
         socket=socket.queue,
         key=new.key,

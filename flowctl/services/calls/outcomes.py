@@ -78,6 +78,7 @@ def _explain_missing(control: Control, call: Call, missing: NotFound) -> NotFoun
     if call.status is CallStatus.JOINED:
         joined = f"its value was used by another call: flowctl trace {call.id}"
         return NotFound("result", call.id, remedy=joined)
+
     why = calls.progress(control, [call.id])[1]
     return NotFound(
         "result",
@@ -104,6 +105,7 @@ def outcomes(control: Control, ids: Sequence[CallId]) -> dict[CallId, Answer]:
         for call, result in rows
         if calls.is_outcome(call) and (result or call.status is not CallStatus.FINISHED)
     }
+
     successors = {
         call.id: CallId(call.failure.call_id)
         for call, _ in rows
@@ -111,6 +113,7 @@ def outcomes(control: Control, ids: Sequence[CallId]) -> dict[CallId, Answer]:
     }
     if rounds := [call for call, result in rows if not result and call.may_be_replaced_round]:
         successors |= control.store.traffic.calls.first_rounds(rounds)
+
     later = outcomes(control, sorted(set(successors.values()))) if successors else {}
     return answers | {id_: later[other] for id_, other in successors.items() if other in later}
 
@@ -155,16 +158,19 @@ class MissingCall:
         """
         if answer := self.cancelled_outcome(control):
             return answer
+
         now = control.clock.monotonic()
         if self._search_at is None:
             self._search_at = now + SEARCH_INTERVAL
         if now < self._search_at or not is_id(self._ids[-1]):
             return None
+
         was_missing = self._was_missing
         self._was_missing = False
         answer = None
         with suppress(Unavailable):
             answer = self._search(control, was_missing=was_missing)
+
         # Not after the error, so that asking again raises it again.
         pause = Backoff(SEARCH_INTERVAL, inf).delay(
             1 if self._was_missing else self._times_found + 1
@@ -211,6 +217,7 @@ class MissingCall:
         """Search the queues once; return the outcome if the call was ended without running."""
         if not self._is_searchable(control):
             return None
+
         try:
             call = queued.find(control, self._ids[-1]).call
         except NotFound as error:
@@ -218,9 +225,11 @@ class MissingCall:
             if not (was_missing and self._was_missing):
                 return None
             raise self._not_found() from error
+
         if not call.is_unrun:
             self._times_found += 1
             return None
+
         is_cancelled = call.status is CallStatus.CANCELLED
         if is_cancelled and calls.is_dropped(control, self._ids, self.recipient):
             return None  # it may have run; `cancelled_outcome` allows time for its record
@@ -230,6 +239,7 @@ class MissingCall:
         """Return whether a search is cheap, and would not miss a message that a worker holds."""
         if self._queue and queues.count_waiting(control, [self._queue]):
             return False
+
         if not self._queue and not control.settings.broker.startswith("embedded:"):
             # RabbitMQ is searched by reading its queues, which disturbs their consumers.
             rows = [
@@ -237,6 +247,7 @@ class MissingCall:
             ]
             if any(row.consumers or row.total > _SHORT_QUEUE for row in rows):
                 return False
+
         fleet = control.store.fleet
         silent = {agent.name for agent in fleet.agents() if agent.status is AgentStatus.SUSPECT}
         return not any(

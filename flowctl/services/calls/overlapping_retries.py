@@ -35,13 +35,16 @@ def warning(control: Control, calls: Sequence[Call]) -> str:
         reopened[fire_name].add(run_id)
     if not reopened:
         return ""
+
     names = {queue: str(socket.name) for queue, socket in _exclusive_schedules(control).items()}
     keyed = control.store.schedules.named(list(filter(id_in, reopened)), with_payload=False)
     for fire_name, stored in keyed.items():
         if stored.schedule.overlap is not Overlap.ALLOW:
             names[fire_name] = stored.name
+
     exclusive = sorted(reopened.keys() & names.keys())
     holding = run_states.holding_schedules(control, exclusive)
+
     warnings = []
     for fire_name in exclusive:
         open_runs = {state.id for state in holding.get(fire_name, ())}
@@ -51,4 +54,5 @@ def warning(control: Control, calls: Sequence[Call]) -> str:
                 f"{count} runs of the schedule {name} will overlap, because `overlap` does not "
                 "hold back a retry; to avoid that, retry each run when the others have ended"
             )
+
     return "; ".join(warnings)

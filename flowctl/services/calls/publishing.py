@@ -172,12 +172,15 @@ def _deliver(
     if delay:
         _set_timers(control, outgoing)
         return
+
     outgoing = _offer(control, outgoing) if may_be_offered else outgoing
     if not outgoing:
         return
+
     progress = _Progress(control)
     if may_be_offered and outgoing[0].message.again:  # its consumer may have got it
         progress.unconfirmed.add(outgoing[0].message.id)
+
     try:
         _publish_all(control, socket, outgoing, progress, meanwhile)
     except FlowError as error:
@@ -296,6 +299,7 @@ class _Progress:
         under_way: deque[tuple[Sequence[Outgoing], Future[None]]] = deque()
         errors: list[FlowError] = []
         begin = 0
+
         while under_way or (begin < len(outgoing) and not errors):
             if begin < len(outgoing) and len(under_way) < AHEAD and not errors:
                 batch = outgoing[begin : begin + BATCH]
@@ -309,6 +313,7 @@ class _Progress:
                 meanwhile = None
             elif failure := self._await_batch(*under_way.popleft()):
                 errors.append(failure)
+
         for failure in errors:
             if not isinstance(failure, PublishFailed):
                 raise failure
@@ -328,6 +333,7 @@ class _Progress:
         """Wait until a batch is confirmed; return its error."""
         ids = [sent.message.id for sent in batch]
         timeout = time_left(PUBLISH_TIMEOUT) + GRACE
+
         try:
             confirm.result(timeout)
         except PublishFailed as error:
@@ -343,5 +349,6 @@ class _Progress:
             confirm.cancel()
             self.unconfirmed.update(ids)
             return BrokerUnavailable(f"the broker did not confirm within {timeout:g} s")
+
         self.accepted.update(ids)
         return None

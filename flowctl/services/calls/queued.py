@@ -109,6 +109,7 @@ def _find_listed(control: Control, run_id: RunId) -> QueuedCall | None:
     """Return the first call of a run that `queued_runs.py` names, without its input."""
     if not is_id(run_id) or control.store.traffic.run_search.known([run_id]):
         return None
+
     sockets = {socket.queue: socket for socket in control.store.flows.sockets()}
     if control.settings.broker.startswith("embedded:"):
         located = backlog.locate_envelope(control, run_id, sockets)
@@ -116,15 +117,18 @@ def _find_listed(control: Control, run_id: RunId) -> QueuedCall | None:
         located = _locate_by_tag(control, run_id, sockets)
     if located is None:
         return None
+
     queue, envelope = located
     if envelope.run_id != run_id:
         return None
+
     empty = Message.first(CallId(run_id), Value(b"", ""))
     message = structs.replace(empty, sent_at=envelope.sent_at)
     position = QueuePosition(queue=queue, message=message, delivered=envelope.delivered)
     first = _describe_queued(control, position, None)
     if first.call.status is not CallStatus.QUEUED or envelope.delivered:
         return QueuedCall(call=first.call, waits=first.waits)
+
     why = _unserved_reason(control, first.call.network, first.call.socket)
     return QueuedCall(call=first.call, waits=f"in {queue}" + (f": {why}" if why else ""))
 
@@ -173,10 +177,12 @@ def _search(control: Control, name: str) -> QueuedCall:
         row.name: row for row in [*queues.list_with_orphans(control), *trash.list_trash(control)]
     }
     outside = QueuePosition(queue=unsent.queue, message=unsent.message) if unsent else None
+
     # The embedded broker knows what workers have received: there a call is either queued or on
     # record.
     is_embedded = control.settings.broker.startswith("embedded:")
     remedy = _why_unrecorded(control)
+
     for timeout in (0.0,) if is_embedded else _SEARCHES:
         try:
             control.may_read_messages(*control.limits())
@@ -184,6 +190,7 @@ def _search(control: Control, name: str) -> QueuedCall:
         except Denied:  # the user may not read queues, but records
             position = None
             remedy = UNSEARCHED
+
         if held := _find_held(control, name):
             return held
         if position:
@@ -192,10 +199,12 @@ def _search(control: Control, name: str) -> QueuedCall:
                     position, queue=trashed_queue(position.queue), delivered=True
                 )
             return _describe_queued(control, position, queue_rows.get(position.queue))
+
         if call := _await_record(control, name, 0.0 if outside else timeout):
             return QueuedCall(call=call)
         if outside:
             return _describe_queued(control, outside, queue_rows.get(outside.queue))
+
     raise NotFound("call", name, remedy=remedy)
 
 
@@ -303,9 +312,11 @@ def _describe_queued(control: Control, position: QueuePosition, row: QueueRow | 
     network = row.network if row else network_of(position.queue)
     socket = _socket(control, position.queue, row, network)
     status, why = _status_in_queue(control, position, row, network, socket)
+
     failure = None
     if status in (CallStatus.FAILED, CallStatus.CANCELLED):
         failure = Failure(type=message.reason or status, message=why)
+
     call = call_of(
         message,
         network=network,
@@ -316,6 +327,7 @@ def _describe_queued(control: Control, position: QueuePosition, row: QueueRow | 
         outputs=0,
         failure=failure,
     )
+
     (shown,) = hidden_messages.shown(control, position.queue, [message])
     return QueuedCall(call=call, waits=why, given=Value(shown.body, shown.content_type))
 
@@ -339,6 +351,7 @@ def _status_in_queue(
         return CallStatus.FAILED, f"its message is a dead letter: flowctl queue retry {socket}"
     if calls.is_dropped(control, [CallId(position.message.id)], Recipient(network, socket)):
         return CallStatus.CANCELLED, "a user cancelled it while it was queued"
+
     if position.delivered:
         return (
             CallStatus.QUEUED,
@@ -348,6 +361,7 @@ def _status_in_queue(
         due_at = position.message.delayed_until
         until = f" until {clock_time(due_at, 'seconds')}" if due_at else ""
         return CallStatus.QUEUED, f"its delivery to {position.queue} is delayed{until}"
+
     before = f"after {plural(position.ahead, 'message')}" if position.ahead else "first"
     why = _unserved_reason(control, network, socket)
     return CallStatus.QUEUED, f"{before} in {position.queue}" + (f": {why}" if why else "")

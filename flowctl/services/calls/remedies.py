@@ -72,10 +72,12 @@ def of_wait(control: Control, name: str) -> str:
         held = waits.held_calls(control, HeldQuery(ids=[name]))
         ahead = [waits.failed_ahead(control, call) for call in held]
         return _of_first(control, ahead) or _of_first_call(control, name)
+
     if state.behind:
         return _of_first(control, state.behind)
     if state.has_ended:
         return ""
+
     if not state.is_at_rest:
         unstarted = [*state.queues(RunStatus.QUEUED), *state.queues(RunStatus.HELD)]
         if not state.waits:
@@ -83,6 +85,7 @@ def of_wait(control: Control, name: str) -> str:
         return _of_queues(control, unstarted) or failed_calls.interrupted_retry_advice(
             control, state
         )
+
     return _of_first(control, state.awaited) or _of_open_calls(control, state)
 
 
@@ -124,9 +127,11 @@ def _of_open_calls(control: Control, state: RunState) -> str:
             call_id = calls.call[:12]
             decide = f"decide: flowctl approve {call_id}, or flowctl reject {call_id}"
             return decide if calls.held_for else ""
+
     failed = control.store.traffic.calls.with_status(state.id, [CallStatus.FAILED])
     if retriable := retry_checks.retriable(control, failed_calls.not_retried(control, failed))[0]:
         return of_failure(control, retriable[0])
+
     if state.count(RunStatus.EVENT) or state.count(RunStatus.KEPT):
         return (
             "wait longer for the event or its step; `flowctl ls waits` has the names and timeouts; "

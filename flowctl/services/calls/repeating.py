@@ -69,6 +69,7 @@ class Repeat(Struct, frozen=True, kw_only=True):
             f"{socket} does not run again: replay the call that its values descend from"
             for socket in self.ends_before
         ]
+
         if self.is_step:
             alone = f"{self.old.socket} runs alone, without the later steps of its composition"
             if self.old.status is CallStatus.FAILED and not self.old.is_caught:
@@ -78,9 +79,11 @@ class Repeat(Struct, frozen=True, kw_only=True):
                 )
             else:
                 notes.append(f"{alone}; to repeat all steps: flowctl replay {self.old.run_id}")
+
         if self.old.status not in TERMINAL:
             remedy = f"to end it: flowctl cancel --run {self.old.run_id}"
             notes.append(f"call {self.old.id} has not ended, so both will run; {remedy}")
+
         return [*notes, _HIDDEN_LINK_WARNING] if self.has_hidden_link else notes
 
 
@@ -93,6 +96,7 @@ def read_input(control: Control, call: Call) -> Value:
     recorded = control.store.traffic.calls.input(call.id)
     if recorded is not None:
         return recorded
+
     if control.store.traffic.calls.stand_in(call.id):
         raise hidden_input(call)
     if call.status is CallStatus.JOINED:

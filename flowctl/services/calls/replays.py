@@ -126,14 +126,17 @@ def replay_advice(control: Control, call: Call, replay_id: str, effect: str) -> 
         if command := _replay_command(control, run_id):
             text += f", then {command} starts the whole run again"
         return Advice(text, gives_up="run")
+
     runs = earlier_replays.of_calls(control, [call]) | earlier_replays.of_ids(control, [replay_id])
     if run_ids := runs.get(call.id) or runs.get(replay_id):
         trace = f"flowctl trace {run_ids[-1][:12]}"
         return Advice(f"it was already {replayed_text(run_ids)}: see {trace}")
+
     if text := earlier_replays.clean_up_advice(control, call):
         return Advice(text)
     if command := _replay_command(control, replay_id):
         return Advice(f"{command} starts {effect}")
+
     text = f"it cannot be replayed, so send it again; flowctl errors rm {call.id[:12]} gives it up"
     return Advice(text, gives_up="call")
 

@@ -66,12 +66,14 @@ class PendingCall:
         self._socket = socket
         self.expects_reply = expects_reply
         """Whether a reply is expected."""
+
         self.answer: Answer | None = None
         """The outcome. A result never changes; see `refresh` for a failure."""
         self.times: CallTimes | None = None
         """Filled in while the call proceeds, if its sender wants to know them."""
         self.state = calls.QUEUED
         """The state of the calls at the last poll."""
+
         self._has_news = False
         """Whether a reply has arrived since a waiter last looked."""
         self._wakes: list[Callable[[], object]] = []
@@ -366,20 +368,25 @@ class Requester(ProcessBound):
                 times.sent = self._control.clock.monotonic()
             sent = calls.send(self._control, socket, payloads, options, ids=ids)
             return PendingNetwork(sent, socket=socket)
+
         messages = calls.messages(
             self._control, socket, payloads, options, ids=ids, reply_to=self._listen()
         )
         messages, stored = calls.restart_failed(self._control, socket, messages, options)
+
         pending = PendingCall(
             [message.id for message in messages], expects_reply=True, socket=socket
         )
+
         to_send = calls.reuse_key(self._control, socket, messages, delay=options.delay).to_send
         pending.expects_reply = len(to_send) == len(messages)  # else the record has the outcome
         pending.times = times
         self._remember([pending])
+
         if times is not None:
             to_send = [replace(message, extra={TIMES: "yes"}) for message in to_send]
             times.sent = self._control.clock.monotonic()
+
         meanwhile = pending.pause if will_wait else None
         publishing.publish(
             self._control,
@@ -391,6 +398,7 @@ class Requester(ProcessBound):
         )
         if times is not None:
             times.confirmed = self._control.clock.monotonic()
+
         calls.compare_keyed(self._control, socket, messages, to_send, options.delay)
         return pending
 
@@ -432,6 +440,7 @@ class Requester(ProcessBound):
             NotFound: there is no such socket.
         """
         control = self._control
+
         with sending(control, len(payloads)), needing_database(control, "a composition"):
             self._listen()  # before the first message that expects a reply
             begun = canvases.prepare(
@@ -443,10 +452,13 @@ class Requester(ProcessBound):
                 expects_reply=True,
                 composed=composed,
             )
+
             has_address = begun.expects_reply
             pending_calls = [PendingCall([id_], expects_reply=has_address) for id_ in begun.ids()]
             self._remember(pending_calls)
+
             committed = canvases.start(control, begun)
+
         for _, answer in committed.answers:
             self._open[answer.id].receive(answer)
         return pending_calls

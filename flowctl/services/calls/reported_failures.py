@@ -98,11 +98,13 @@ def _refuse_report(
         raise advice.as_refusal(
             f"call {call.id} of {call.socket} did not run, because a value is missing"
         )
+
     if _is_rejected_approval(call):
         advice = advise(call, call.run_id, "the run again, and asks again")
         raise advice.as_refusal(
             f"call {call.id} of {call.socket} was rejected, and a retry cannot undo a decision"
         )
+
     if not steps:
         refuse_left_steps(control, call)
         _refuse_final(control, call, advise)
@@ -111,6 +113,7 @@ def _refuse_report(
         raise advice.as_refusal(
             f"call {call.id} reports a failed composition that has no failed step to retry"
         )
+
     if is_edited:
         raise Refused(
             f"call {call.id} only reports the failure of {steps[0].socket}, "
@@ -204,6 +207,7 @@ def refuse_left_steps(control: Control, call: Call) -> None:
         else:
             reason = "was purged"
             remedy = "restore its message, if `flowctl queue trash` lists it"
+
         ending = _give_up_advice(call)
         advice = ending._replace(text=f"to continue the run, {remedy}; {ending.text}")
         raise advice.as_refusal(
@@ -306,16 +310,20 @@ def _direct_causes(control: Control, calls: Sequence[Call]) -> dict[CallId, list
     canvases = _canvases(control, calls)
     if not canvases:
         return steps_by_report
+
     launched = control.store.traffic.retries.failed_canvases(calls)
     by_canvas = defaultdict[CallId, list[Breakage]](list)
     for breakage in control.store.traffic.retries.breakages(canvases=sorted({*canvases.values()})):
         by_canvas[breakage.pointer.canvas].append(breakage)
     causes = _causes(control, [breakage for group in by_canvas.values() for breakage in group])
+
     for call in calls:
         if call.id not in canvases:
             continue
+
         breakages = by_canvas[canvases[call.id]]
         steps = [step for breakage in breakages for step in causes.get(breakage.cause, ())]
+
         # Without a failed canvas, `start` has failed before the launch, unless its failure is that
         # of a step.
         is_start = call.id == canvases[call.id] and has_socket(call.socket)
@@ -323,6 +331,7 @@ def _direct_causes(control: Control, calls: Sequence[Call]) -> dict[CallId, list
         may_restart = [step.id for step in steps] == [call.id]
         if not may_restart and (breakages or not failed_before_launch):
             steps_by_report[call.id] = steps
+
     return steps_by_report
 
 
@@ -404,19 +413,23 @@ def _canvases(control: Control, calls: Sequence[Call]) -> dict[CallId, CallId]:
     starts_and_ends = [call for call in calls if short_name_of(call.socket) in (START, COMPLETE)]
     if not starts_and_ends:
         return canvas_ids
+
     processors = control.store.flows.processors()
     canvas_processors = {
         (processor.network, processor.name) for processor in processors if processor.spec.canvas
     }
     present = renamed_queues.present_sockets(control, starts_and_ends)
+
     for call in starts_and_ends:
         network, socket = present[call.id]
         if (network, processor_of(socket)) not in canvas_processors:
             continue
+
         if has_short_name(socket, START):
             canvas_ids[call.id] = call.id
         elif call.parent and call.id != result_id(CallId(call.parent)) and not call.replays:
             canvas_ids[call.id] = CallId(call.parent)
+
     return canvas_ids
 
 

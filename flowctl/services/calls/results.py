@@ -36,14 +36,17 @@ class RecordedCall(PendingCall):
                 self.answer = self._missing.outcome(control)
                 self.state = calls.QUEUED
                 return self.answer
+
             self._network = _pending_network(control, call)
             self._is_found = True
             if self._network is None and calls.is_outcome(calls.successor_of(control, call)):
                 self.answer = on_record(control, call)
+
         if self.answer is None and self._network:
             self.answer = self._network.poll(control)
             self.state = self._network.state
             return self.answer
+
         return super().poll(control)
 
 

@@ -47,16 +47,19 @@ def refuse_retry(control: Control, call: Call, *, has_no_letter: bool = False) -
     causes, _ = reported_failures.by_cause(control, [call])
     split_cancelled = by_cancelled_run if has_no_letter else by_dropped_retry
     refuse_cancelled(control, split_cancelled(control, causes)[1])
+
     for call_id, run_ids in earlier_replays.of_calls(control, causes).items():
         replayed = f"call {call_id[:12]} was already {replayed_text(run_ids)}"
         raise Refused(replayed, remedy=f"{replayed}: see flowctl trace {run_ids[-1][:12]}")
     for cause in by_removed_socket(control, causes)[1]:
         raise Refused(f"{cause.socket} was removed", remedy=f"restore {cause.socket} for a retry")
+
     awaited = {cause.id for cause in control.store.traffic.retries.find_awaited(causes)}
     unrecorded = control.store.traffic.calls.without_input([cause.id for cause in causes])
     lost = [cause for cause in causes if cause.id in awaited or cause.id in unrecorded]
     if not has_no_letter:
         _, lost = _by_missing_letter(control, causes, {cause.id for cause in lost})
+
     refuse_awaited_without_letter([cause for cause in lost if cause.id in awaited])
     for cause in lost:
         raise Refused(
@@ -74,14 +77,17 @@ def retriable(
     chosen, gone = by_removed_socket(control, chosen)
     awaited = control.store.traffic.retries.find_awaited(chosen)
     chosen, without_letter = _by_missing_letter(control, chosen, {call.id for call in awaited})
+
     replayed = earlier_replays.of_calls(control, [*chosen, *ended, *reports])
     chosen = [call for call in chosen if call.id not in replayed]
     ended = [call for call in ended if call.id not in replayed]
     reports = [call for call in reports if call.id not in replayed]
+
     caught = [call for call in reports if call.is_caught]
     reports = [call for call in reports if not call.is_caught]
     rejected = [call for call in reports if call.is_rejected]
     reports = [call for call in reports if not call.is_rejected]
+
     kinds = (
         (caught, "with caught failures"),
         (rejected, "of rejected approvals"),
@@ -92,13 +98,16 @@ def retriable(
     )
     notes = [f"{plural(len(group), 'call')} {kind} skipped" for group, kind in kinds if group]
     notes += _describe_skipped_reports(control, reports)
+
     if replayed:
         run_ids = sorted({run_id for runs in replayed.values() for run_id in runs})
         notes.append(f"{plural(len(replayed), 'call')} skipped, already {replayed_text(run_ids)}")
+
     chosen, lost = _by_missing_input(control, chosen) if needs_input else (chosen, [])
     if lost:
         remedy = f"flowctl errors retry {lost[0].id[:12]} --input JSON"
         notes.append(f"{plural(len(lost), 'call')} without a recorded input skipped: {remedy}")
+
     return chosen, notes
 
 
@@ -132,6 +141,7 @@ def by_dropped_retry(control: Control, calls: Sequence[Call]) -> tuple[list[Call
     _, cancelled = by_cancelled_run(control, calls)
     if not cancelled:
         return list(calls), []
+
     letters = letter_lookup.of_calls(control, [call for call in cancelled if not call.canvas])
     sockets = renamed_queues.present_sockets(control, cancelled)
     dropped: set[str] = {call.id for call in cancelled if call.id not in letters}

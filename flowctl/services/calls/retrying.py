@@ -79,16 +79,20 @@ def retry(
     """
     if named:
         retry_checks.refuse_named(control, calls, is_edited=edited is not None)
+
     calls, _ = reported_failures.by_cause(control, calls)
     present = renamed_queues.present_sockets(control, calls)
     control.may_write(Right.SEND, *{network for network, _ in present.values()})
+
     _, cancelled = retry_checks.by_dropped_retry(control, calls)
     retry_checks.refuse_cancelled(control, cancelled)
     if not is_confirmed:
         cancelled_runs.refuse_replayed(earlier_replays.of_calls(control, calls))
     call_changes.check_locks(control, calls)
+
     if edited and calls:
         edited = replaced_inputs.prepare(control, calls, edited)
+
     repeats: list[Repeat] = []
     try:
         repeats.extend(_retry(control, calls, edited, once=once))
@@ -121,20 +125,24 @@ def _retry(
     grouped = repeating.by_socket(control, calls).items()
     # All sockets are looked up first, so that nothing is retried if one was removed.
     groups = [(flows.socket(name, network), group) for (network, name), group in grouped]
+
     letters_by_queue = {
         socket.queue: letter_lookup.read(
             control, dead_queue(socket.queue), {call.id for call in group}
         )
         for socket, group in groups
     }
+
     if len(groups) > 1:
         # Otherwise a canvas could fail again with the steps of one socket before they are sent.
         sendable = {id_ for letters in letters_by_queue.values() for id_ in letters.by_id}
         steps = [call for call in calls if call.canvas and call.id in sendable]
         control.store.traffic.retries.reopen_for_retry(steps)
+
     for socket, group in groups:
         letters = letters_by_queue[socket.queue]
         yield from _send_letters_back(control, socket, group, letters, edited)
+
     # Calls without a dead letter are last: they may be refused, and the steps above are reopened.
     for socket, group in groups:
         letters = letters_by_queue[socket.queue]
@@ -150,19 +158,23 @@ def _send_from_records(
 ) -> Iterator[Repeat]:
     """Retry failed calls of a socket that have no dead letter."""
     retry_checks.refuse_awaited_without_letter(control.store.traffic.retries.find_awaited(calls))
+
     around = repeating.collectors_around(control, socket)
     broken = control.store.traffic.retries.breakages(causes=[call.id for call in calls])
     pointers = {breakage.cause: breakage.pointer for breakage in broken}
     stream_positions = control.store.traffic.streams.passed([call.id for call in calls])
     cleaning_up = control.store.traffic.cancels.find_cleaning_up(calls)
+
     for call in calls:
         value = repeating.input_of(control, call, edited)
         due = schedules.due_of(control, call)
         message = repeating.new_message(control, call, value, due, run_id=call.run_id, once=once)
+
         # A value that timed out returns to its join; other records have the whole input.
         argument = call.argument if call.failure and call.failure.reason == JOIN_TIMEOUT else ""
         message = structs.replace(message, parent=call.parent, plug=call.plug, argument=argument)
         message = structs.replace(message, cleans_up=call.id in cleaning_up)
+
         if pointer := pointers.get(call.id):
             message = _in_canvas(control, call, message, pointer)
         elif call.is_handler:  # its canvas has ended without it
@@ -171,6 +183,7 @@ def _send_from_records(
             message = _as_same_call(control, call, message)
         if message.id != call.id and not once:  # simultaneous retries run once
             message = structs.replace(message, id=retry_id(call.id), keyed=True)
+
         if message.id == call.id:
             _send_reopened(control, socket, repeating.with_late_tickets(message, around))
         else:
@@ -259,6 +272,7 @@ def _return_edited(
     argument = letter.argument if is_value else ""
     origin = origin_finder(control, socket.queue)(letter.origin)
     has_origin = is_value and origin in queues.model_queue_names(control)
+
     message = structs.replace(
         letter,
         body=edited.body,
@@ -271,6 +285,7 @@ def _return_edited(
         origin="",
         again=True,
     )
+
     control.store.traffic.retries.reopen_for_retry([call])
     repeating.send(control, socket, message, origin if has_origin else NO_QUEUE)
 

@@ -58,6 +58,7 @@ class RunProgress:
             state = self._read()
         except NotFound as unrecorded:
             return self._without_record(unrecorded)
+
         if state.has_ended:
             return ConditionState(True, self._describe_end(state))
         if state.status is RunStatus.UNKNOWN:
@@ -65,8 +66,10 @@ class RunProgress:
                 f"run {state.id} continues at tasks that this account may not read",
                 remedy="wait for the result of a call, or use an account that may read",
             )
+
         if state.awaited and state.is_at_rest:
             return self._awaits_retry(state)
+
         if names := state.queues(RunStatus.QUEUED):
             self._stall.check(lambda: _consumers(self._control, names))
         sentences = (state.reason, run_summaries.describe_parts(self._parts))

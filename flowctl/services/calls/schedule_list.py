@@ -41,21 +41,25 @@ def rows_of(control: Control, schedules: Sequence[StoredSchedule]) -> list[Sched
     """Return the row of each schedule."""
     if not schedules:
         return []
+
     networks = {network_of(stored.socket) for stored in schedules}
     chosen = networks.pop() if len(networks) == 1 else ""
     flows = control.store.flows
     processors = {(one.network, one.name): one for one in flows.processors(chosen)}
     scheduled = {stored.socket for stored in schedules}
     sockets = [socket for socket in flows.sockets(chosen) if socket.queue in scheduled]
+
     hidden = {socket.queue for socket in sockets if socket.spec.hide_input}
     suspensions = {
         socket.queue: _describe_suspension(processor, socket.name)
         for socket in sockets
         if (processor := processors.get((socket.network, socket.processor)))
     }
+
     last_runs = control.store.scheduling.last_runs([stored.fire_name for stored in schedules])
     has_leader = bool(fleet.leader(control))
     now = control.clock.now()
+
     rows = []
     for stored in schedules:
         suspension = suspensions.get(stored.socket)
@@ -63,6 +67,7 @@ def rows_of(control: Control, schedules: Sequence[StoredSchedule]) -> list[Sched
         if suspension == "" and not stored.schedule.paused:
             with suppress(InvalidInput):  # a time zone that this host does not know
                 due = _next_call(stored, now, has_leader=has_leader)
+
         is_hidden = stored.key and stored.socket in hidden
         row = ScheduleRow(
             socket_of(stored.socket),
@@ -77,6 +82,7 @@ def rows_of(control: Control, schedules: Sequence[StoredSchedule]) -> list[Sched
             is_stranded=suspension is None,
         )
         rows.append(row)
+
     return rows
 
 

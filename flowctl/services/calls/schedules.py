@@ -157,6 +157,7 @@ def put(
             f"no times given for the schedule of {socket.name}",
             remedy="give a cron expression, --every or --at",
         )
+
     desired = old or Schedule()
     if timezone:
         desired = replace(desired, timezone=timezone)
@@ -171,6 +172,7 @@ def put(
         desired = replace(desired, catchup=catchup)
     if overlap is not None:
         desired = replace(desired, overlap=overlap)
+
     if keyed:
         _replace_keyed(control, socket, keyed, desired)
     else:

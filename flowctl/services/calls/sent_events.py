@@ -59,6 +59,7 @@ def _warn_of_awaited_repeats(
     under_way: Collection[CallId] = ()
     with suppress(StateDenied):  # for accounts with hidden payloads
         under_way = traffic.keys.recorded_inputs(socket.network, sorted(events.keys() - ended))
+
     for event_id in sorted({*ended, *under_way}):
         name = field_paths.text_at(socket.spec.named_by, Value(events[event_id].body))
         query = HeldQuery(socket=waits, reason=HoldReason.EVENT, partition=name)

@@ -54,14 +54,17 @@ class StallWatch:
         now = self._control.clock.monotonic()
         if now - self._checked_at < waiting.GRACE:
             return
+
         unable = self._unable_processors()
         needed = find_processors() if unable else ()
         unable = [
             processor for processor in unable if (processor.network, processor.name) in needed
         ]
+
         before = self._unable
         self._unable = {processor.id for processor in unable}
         self._checked_at = now
+
         for processor in unable:
             if processor.id in before:
                 raise Refused(

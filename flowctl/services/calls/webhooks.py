@@ -127,29 +127,35 @@ def read(socket: Socket, headers: Headers, body: bytes) -> Delivery | Verificati
     """
     webhook = _webhook(socket)
     scheme = webhook.signature
+
     if scheme is Scheme.GITHUB and headers.get("x-github-event") == "ping":
         return Verification("pong")
     if scheme is Scheme.STANDARD:
         headers = webhook_signatures.with_standard_names(headers)
+
     source = webhook.delivery_id or _DELIVERY_IDS[scheme]
     value = raw = calls.bytes_payload(body)
     if not webhook.raw:
         value = _value(socket, body, headers.get("content-type", ""))
     elif source.startswith(".") or scheme is Scheme.SLACK:
         value = _fields_of_raw(socket, body, headers.get("content-type", ""))
+
     if scheme is Scheme.SLACK and field_paths.find("type", value) == "url_verification":
         return Verification(str(field_paths.find("challenge", value) or ""))
+
     key = (
         field_paths.text_at(source, value) if source[0] == "." else headers.get(source.lower(), "")
     )
     if not key and scheme is not Scheme.NONE:  # such as a command of Slack, which has a unique body
         key = hashlib.sha256(body).hexdigest()
+
     payload = _as_event(socket, _with_headers(webhook, raw if webhook.raw else value, headers))
     # Workers fetch every ID, also that of an incomplete reference.
     if payload.content_type != BYTES and (ids_in(payload.body) or references_in(payload.body)):
         raise InvalidInput(
             "a delivery cannot refer to stored values", remedy="send the value itself"
         )
+
     # By the ID of the socket, not by its queue: a repeat may arrive after a renaming.
     return Delivery(payload, SendOptions(key=key, is_checked=True), call_ids(socket.id, key, [0]))
 

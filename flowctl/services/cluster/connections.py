@@ -44,11 +44,13 @@ def at_database(control: Control, planned: Sequence[NetworkSpec] = ()) -> Findin
     agents = max(1, _agents(fleet))
     # The least that workers need: those of one agent can share one connection.
     workers = min(most, agents)
+
     limit = control.store.connections.tightest_limit()
     if limit is None:
         needed = min(most, POOLED_PER_AGENT * agents) + of_daemons(agents) + LEAST_SPARE
         text = f"up to {needed} connections to the pooler; see its max_client_conn"
         return Finding("connections", Severity.OK, text)
+
     shares = {
         "workers": workers,
         "daemons": limit.daemons,
@@ -60,10 +62,12 @@ def at_database(control: Control, planned: Sequence[NetworkSpec] = ()) -> Findin
         f"{sum(shares.values())} connections to Postgres are needed ({parts});"
         f" {limit.name} allows {limit.limit}"
     )
+
     if workers <= limit.room:
         if more := min(most, limit.per_agent * agents, limit.room) - workers:
             text += f"; busy workers open up to {more} more"
         return Finding("connections", Severity.OK, text)
+
     text += (
         f", so the workers of {plural(min(agents, workers - limit.room), 'agent')} may have to wait"
     )

@@ -39,6 +39,7 @@ def describe_left_files(control: Control, agent: Agent) -> str:
         for deployment in deployments
         if not deployment.pinned
     }
+
     networks = {network for network, _ in leaving} & networks_with_files(agent)
     processors = [
         processor.address
@@ -46,6 +47,7 @@ def describe_left_files(control: Control, agent: Agent) -> str:
         if (processor.network, processor.name) in leaving and processor.network not in networks
         if has_state_on_host(processor.spec) and not processor.spec.host
     ]
+
     if not (names := [*sorted(networks), *processors]):
         return ""
     return (
@@ -60,13 +62,16 @@ def check_empty(control: Control, name: str) -> ConditionState:
     left = control.store.fleet.deployments(agent=name)
     if not left:
         return ConditionState(True, f"agent {name} is empty")
+
     sentence = f"agent {name} has {plural(len(left), 'deployment')} left"
     if not is_evacuated(agent):
         remedy = f"flowctl agent drain {name} --move"
         return ConditionState(False, f"{sentence}: its drain was cancelled", remedy, 0.0)
+
     if fleet.leader(control) is None:
         missing = findings.no_scheduler([agent])
         return ConditionState(False, f"{sentence}; {missing.text}", missing.remedy, 4 * GRACE)
+
     if any(deployment.requested_status is Desired.REMOVED for deployment in left):
         return ConditionState(False, sentence + _awaited_calls(control, name))
     if reasons := _why_all_stay(control, agent, left):
@@ -97,9 +102,11 @@ def _why_all_stay(control: Control, agent: Agent, left: Sequence[Deployment]) ->
     notes = {(event.network, event.object): event.note for event in events}
     if any((deployment.network, deployment.name) not in notes for deployment in left):
         return []
+
     layout = Layout(control.store.fleet.snapshot())
     if any(_is_changing(layout, deployment) for deployment in left):
         return []
+
     return [
         f"{address_of(deployment.network, deployment.name)} "
         f"stays {notes[deployment.network, deployment.name]}"

@@ -30,15 +30,18 @@ def check_names(
     chosen = extension_findings.chosen(spec)
     if not (new := {path: choice for path, choice in chosen.items() if before.get(path) != choice}):
         return
+
     leader = fleet.leader(control)
     report = control.store.scheduling.extensions()
     problems = []
+
     for path, (kind, name) in new.items():
         known = {*kind.built_in, *(report.installed or {}).get(kind.name, ())}
         if name not in known and not (leader and report.installed):
             known.update(entry_points.installed(kind.group))
         if name not in known:
             problems.append(_unknown(path, kind, name, sorted(known)))
+
     if problems:
         raise RecipeError(tuple(problems), source=source or spec.name)
 

@@ -229,6 +229,7 @@ def _check_placed(
     state = check_desired(processor)
     if state.done and processor.address in moving:
         return waiting.ConditionState(False, f"{processor.name} is being moved")
+
     if not state.done and processor.status is ProcessorStatus.STARTING:
         deployments = control.store.fleet.deployments(processor.network, processor.name)
         if hosts := sorted(
@@ -240,6 +241,7 @@ def _check_placed(
         ):
             sentence = f"{state.sentence}; building its environment on {_short_list(hosts)}"
             return structs.replace(state, sentence=sentence)
+
     return state
 
 
@@ -258,9 +260,11 @@ def _find_blocked(
     has_scheduler = fleet.leader(control) is not None
     is_short = any(blocked.lacks_room(processor) for processor, _ in missing)
     is_full = is_short and not blocked.is_freeing_room(control.store.fleet.deployments(), agents)
+
     for processor, state in missing:
         processor_key = processor.network, processor.name
         why = f"flowctl why {processor.name}"
+
         if not has_scheduler and (
             blocked.needs_scheduler(processor) or _must_move(control, processor, agents)
         ):
@@ -269,14 +273,17 @@ def _find_blocked(
             return _blocked_state(
                 findings.missing_agent(agents) or findings.about(processor, "", why), state
             )
+
         deployments = control.store.fleet.deployments(*processor_key)
         now = control.clock.now()
         if absent := blocked.absent_agent(deployments, agents, now, has_scheduler=has_scheduler):
             return _blocked_state(absent, state)
+
         for worker in control.store.fleet.workers(*processor_key):
             if worker.status is WorkerStatus.UNREACHABLE:
                 text = f"its worker cannot work: {first_line(worker.reason)}"
                 return _blocked_state(findings.about(processor, text, why), state, _RECONNECT)
+
     return None
 
 
@@ -297,16 +304,19 @@ def with_consumer(
     text = unserved_queue(control, queue)
     if not text:
         return state
+
     network, name = consumer_of(control, queue)
     if not name:
         return _blocked_state(
             findings.about_queue(queue, "", text, f"flowctl queue peek {queue}"), state
         )
+
     consumer = live(control, control.store.flows.processor(name, network))
     desired = check_desired(consumer)
     is_held = bool(socket_state.find_obstacles(consumer, among=socket_state.BESIDE_STATUS))
     if is_held or desired.done or consumer.status is ProcessorStatus.ERROR:
         return _blocked_state(findings.about(consumer, text, f"flowctl why {name}"), state)
+
     both = structs.replace(state, sentence=f"{state.sentence}; {desired.sentence}")
     return _find_blocked(control, [(consumer, both)]) or state
 
@@ -367,6 +377,7 @@ def unserved_reason(control: Control, network: str, name: str) -> str:
         processor = live(control, processor)
     except StateDenied:  # callers do not see workers
         return ""
+
     standing = check_desired(processor)
     is_serving = processor.running_concurrency and socket_state.takes_messages(processor, name)
     starts_on_demand = processor.spec.scale is not None and not socket_state.is_held(
@@ -374,6 +385,7 @@ def unserved_reason(control: Control, network: str, name: str) -> str:
     )
     if is_serving or (standing.done and starts_on_demand):
         return ""
+
     return _add_missing_daemon(control, standing).sentence
 
 
@@ -433,6 +445,7 @@ def _is_served_by_old(control: Control, processor: Processor, since: Before) -> 
     version = _version(processor)
     if since.versions.get(processor_key, version) == version:
         return False
+
     serving = {
         deployment.name
         for deployment in control.store.fleet.deployments(*processor_key)
@@ -488,6 +501,7 @@ def with_live_status(
         deployed[deployment.network, deployment.processor].append(deployment)
     for worker in workers:
         working[worker.network, worker.processor].append(worker)
+
     current = [
         _with_derived_status(
             processor,

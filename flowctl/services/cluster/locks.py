@@ -29,6 +29,7 @@ def lock(control: Control, kind: str, address: str, reason: str = "") -> Lock:
     """
     network, name = _find(control, kind, address)
     control.may_write(Right.OPERATE, network)
+
     new_lock = Lock(
         network=network,
         kind=kind,
@@ -37,6 +38,7 @@ def lock(control: Control, kind: str, address: str, reason: str = "") -> Lock:
         locked_by=_author(control),
         locked_at=control.clock.now(),
     )
+
     change_log.record_network_change(
         control,
         network,

@@ -158,13 +158,16 @@ def _scale(control: Control, address: str, amount: str) -> Processor:
             "whose processors are scaled one by one",
             remedy=f"flowctl scale {processor.network}/{names[0] if names else 'PROCESSOR'}=N",
         )
+
     concurrency = resolve_concurrency(processor.spec.concurrency, amount)
     _refuse_outside(control, processor, concurrency)
+
     spec = msgspec.structs.replace(processor.spec, concurrency=concurrency)
     changes = diff(
         _network_with_only(processor.network, processor.spec),
         _network_with_only(processor.network, spec),
     )
+
     return _change_and_record(
         control,
         processor,
@@ -191,8 +194,10 @@ def _refuse_outside(control: Control, processor: Processor, concurrency: int) ->
             f"{name} scales automatically, concurrency {scale.min} to {scale.max}",
             remedy=f"flowctl edit processor/{name} changes these bounds",
         )
+
     if concurrency >= processor.spec.concurrency:  # which was valid
         return
+
     deployments = control.store.fleet.deployments(processor.network, name)
     fixed = sum(deployment.concurrency for deployment in deployments if deployment.pinned)
     if fixed > max(concurrency, scale.max if scale else 0):

@@ -78,6 +78,7 @@ def describe_awaited(control: Control, verb: str, kind: str, name: str, *, force
     """Return a sentence about the calls that an operation waits for; empty if there are none."""
     if verb not in ENDING or (force and kind != "agent"):
         return ""
+
     if force:  # it reaches only workers with a record
         known = {worker.name for worker in workers_of(control, kind, name)}
         others = [
@@ -90,6 +91,7 @@ def describe_awaited(control: Control, verb: str, kind: str, name: str, *, force
     else:
         calls = describe(control, kind, name)
         remedy = "to interrupt, repeat with --force"
+
     return calls and f"{kind} {name} first finishes {calls}; {remedy}"
 
 

@@ -304,15 +304,18 @@ def _readiness(control: Control, members: Sequence[Member]) -> waiting.Condition
             raise Refused(
                 f"{member.program} ended: {last_words(member)}", remedy=f"read {member.log}"
             )
+
     serving = {
         agent.name: agent.pid for agent in control.store.fleet.agents() if agent.status in ALIVE
     }
     for member in members:
         if member.program == "agentd" and serving.get(member.name) != member.pid:
             return waiting.ConditionState(False, f"agent {member.name} is not running yet")
+
     lease = control.store.scheduling.lease()
     if lease is None or lease.expires_at <= control.clock.now():
         return waiting.ConditionState(False, "no scheduler is the leader yet")
+
     return waiting.ConditionState(True, "ready")
 
 
@@ -349,14 +352,17 @@ def stop(
     """
     others = [member for member in alive(paths) if member not in members]
     killed: list[Member] = []
+
     for program in ("agentd", "schedulerd"):
         group = [member for member in members if member.program == program and is_alive(member)]
         for member in group:
             _request_stop(paths, member)
             if force and program == "agentd":
                 signal_member(member, signal.SIGINT)  # a second SIGTERM might merge with the first
+
         files = {member: agent_heartbeat(agent_folder(paths, member.name)) for member in group}
         killed += await_end(files, clock, on_wait if program == "agentd" else lambda: None)
+
     if not others:
         for marker in paths.run.glob("up-*.stopping"):
             marker.unlink(missing_ok=True)

@@ -92,10 +92,12 @@ def copy_network(control: Control, name: str, target: str) -> Copied:
     if any(network.name == target for network in control.store.flows.networks()):
         noun = object_names.words(control, target).network
         raise Conflict(f'{noun} "{target}" exists', remedy="choose another name")
+
     copies = tuple(with_own_steps(spec, name) for spec in source.processors)
     inner = tuple(plug for plug in source.plugs if not links_networks(plug))
     links = tuple(plug_name(plug) for plug in source.plugs if links_networks(plug))
     desired = structs.replace(source, name=target, processors=copies, plugs=inner, agents=())
+
     environment = (
         None if name in control.store.environments.marked() else environment_in_name(target)
     )
@@ -104,6 +106,7 @@ def copy_network(control: Control, name: str, target: str) -> Copied:
     )
     environment_plans.check_needed(control, [planned.recipe])
     recipes.apply(control, planned, "copy")
+
     report = _copy_report(control, target, "", planned.recipe.spec.processors, {})
     return structs.replace(report, links=links)
 

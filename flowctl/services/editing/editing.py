@@ -115,6 +115,7 @@ def network_and_processor_of(control: Control, kind: str, address: str) -> tuple
         find = fleet.worker if kind == "worker" else fleet.deployment
         served = find(control, address)
         return served.network, served.processor
+
     raise InvalidInput(f"cannot edit a {kind}", remedy="choose one of " + ", ".join(KINDS))
 
 
@@ -161,10 +162,12 @@ def plan_edit(control: Control, changed: TextDraft) -> Plan:
             ),
             source=changed.name,
         )
+
     if changed.processor:
         planned = _with_processor(control, changed, spec)
     else:
         planned = recipes.plan(control, recipe_reading.Recipe(spec=spec, source=""))
+
     # After the plan was made: `apply` refuses it if the network changes later.
     if _live(control, changed.network, changed.processor) != changed.live:
         raise Conflict(
@@ -173,6 +176,7 @@ def plan_edit(control: Control, changed: TextDraft) -> Plan:
         )
     if planned.changes.is_empty and spec.comments == changed.live.comments:
         raise Refused("the text describes the current state: nothing was changed")
+
     return applying.with_warnings(control, [planned])[0]
 
 

@@ -32,6 +32,7 @@ def edit_text(text: str, suffix: str, environ: Mapping[str, str] | None = None) 
         raise InvalidInput(
             "no terminal for an editor", remedy="set EDITOR to a program that needs none"
         )
+
     command = split_command(named or DEFAULT_EDITOR)
     with tempfile.TemporaryDirectory(prefix="flowctl-") as folder:
         file = Path(folder) / f"edit{suffix}"
@@ -43,6 +44,7 @@ def edit_text(text: str, suffix: str, environ: Mapping[str, str] | None = None) 
                 f"cannot run the editor {command[0]}: {error.strerror}", remedy="set EDITOR"
             ) from error
         after = texts.read(file)
+
     if done.returncode:
         raise Refused(f"{command[0]} exited with status {done.returncode}: nothing was changed")
     if after == text:

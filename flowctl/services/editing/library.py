@@ -136,6 +136,7 @@ def save(
     control.may_write(Right.DEVELOP)
     if any(entry.name == name for entry in builtin()):
         raise Refused(f'the entry "{name}" comes with flowctl', remedy="choose another name")
+
     names = set(chosen)
     recipe = NetworkSpec(
         name=name,
@@ -145,6 +146,7 @@ def save(
         plugs=tuple(plug for plug in spec.plugs if _ends(plug) <= names),
     )
     valid = recipe_reading.from_spec(recipe, f"library entry {name}").spec
+
     description = description or " ".join(filter(None, (p.description for p in valid.processors)))
     entry = LibraryEntry(
         name=name,
@@ -155,6 +157,7 @@ def save(
         created_by=control.who,
         created_at=control.clock.now(),
     )
+
     added = control.store.library.add(entry)
     change_log.note(
         control,
@@ -350,6 +353,7 @@ def find_outdated(
     ]
     if not inserted:
         return []
+
     newest = {entry.name: entry.version for entry in list_entries(control)}
     return [
         Outdated(address=processor.address, origin=origins, newest=newest[origins.entry])
@@ -375,6 +379,7 @@ def plan_update(control: Control, address: str, *, overwrite: bool = False) -> P
         raise Refused(
             f"processor {present.name} does not come from the library", remedy="flowctl library ls"
         )
+
     entry = find(control, origins.entry)
     new = _part(entry, origins, present.spec)
     if not overwrite:
@@ -383,6 +388,7 @@ def plan_update(control: Control, address: str, *, overwrite: bool = False) -> P
         source = replace(present.spec.source, commit=old.source.commit)
         is_same = source == old.source != new.source
         new = _merge(replace(present.spec, source=source) if is_same else present.spec, old, new)
+
     new = replace(new, library=str(replace(origins, version=entry.version)))
     change = network_edits.with_processor_changed(present.spec, new)
     return network_edits.edit(control, present.network, change)
@@ -413,9 +419,11 @@ def _merge(present: ProcessorSpec, old: ProcessorSpec, new: ProcessorSpec) -> Pr
         )
         for name in (field.name for field in fields(present) if field.name not in _OWN)
     }
+
     if scale := values["scale"]:  # the load sets the concurrency
         values["concurrency"] = _within(present.concurrency, scale)
         clashes = [field for field in clashes if field != "concurrency"]
+
     if clashes:
         raise Refused(
             f"{', '.join(clashes)} of processor {present.name} changed here and in the library",

@@ -77,6 +77,7 @@ class FlowCache:
         processors = flows.processors()
         sockets = flows.sockets()
         plugs = flows.plugs()
+
         consumers: dict[QueueName, tuple[str, str]] = {
             socket.queue: (socket.network, socket.processor) for socket in sockets
         }
@@ -85,6 +86,7 @@ class FlowCache:
             targets[plug.queue] = plug.spec.target
             consumers[plug.queue] = (plug.network, processor_of(plug.spec.target))
         dead = {dead_queue(socket.queue): consumers[socket.queue] for socket in sockets}
+
         return CachedFlows(
             revision=revision,
             processors=tuple(processors),

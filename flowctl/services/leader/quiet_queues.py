@@ -76,9 +76,11 @@ class QuietQueues:
         rests = inputs == self._inputs
         beats = self._beats if rests else _beats_without_calls(model, fleet)
         owners = model.owners
+
         quiet = self.names if rests else self._still_quiet(model, fleet, beats)
         due = self._turns.take(quiet)
         skipped = quiet.difference(due)
+
         try:
             depths = dict(read_depths([name for name in owners if name not in skipped]))
             if not all(_is_quiet(name, depths.get(name)) for name in due):
@@ -89,8 +91,10 @@ class QuietQueues:
             self.names = frozenset()
             self._inputs = None
             raise
+
         if rests and depths == self._depths:
             return self._depths
+
         self._inputs = inputs
         self._depths = depths
         self._beats = beats
@@ -133,6 +137,7 @@ def _beats_without_calls(model: CachedFlows, fleet: Fleet) -> Beats:
     }
     excluded |= delaying & awake(fleet.workers)
     excluded |= {model.consumers[queue] for queue in model.held}
+
     beats: Beats = defaultdict(list)
     for worker in fleet.workers:
         if (key := (worker.network, worker.processor)) not in excluded and worker.agent in running:

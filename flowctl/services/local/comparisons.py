@@ -94,6 +94,7 @@ def compare(
     full_names = [task_lookup.in_recipes(specs, name) for name in request.sockets]
     request = dataclasses.replace(request, sockets=full_names)
     _check(control, specs, request)
+
     comparisons = []
     for recipe, planned in zip(read_recipes, plans, strict=True):
         sockets = tuple(_Network(control, recipe, planned, request).compare())
@@ -114,6 +115,7 @@ def _check(control: Control, specs: Sequence[NetworkSpec], request: Request) -> 
         raise InvalidInput(f"a sample has 1 to {LARGEST_SAMPLE:,} calls, got {request.sample:,}")
     if request.since >= control.clock.now():
         raise InvalidInput("the period of recorded calls is empty", remedy="write 24h or 7d")
+
     names = [
         prefix + socket_name(processor.name, socket.name)
         for spec in specs
@@ -121,6 +123,7 @@ def _check(control: Control, specs: Sequence[NetworkSpec], request: Request) -> 
         for socket in processor.sockets
         for prefix in ("", address_prefix(spec.name))
     ]
+
     for name in request.sockets:
         if name not in names:
             remedy = "write PROCESSOR.SOCKET, as in the recipe"
@@ -144,6 +147,7 @@ class _Socket:
         """Return the report; calls without a finding were not tried."""
         if self.report.broken or self.report.skipped:
             return replace(self.report, untried=len(self.calls), against_records="")
+
         known = {finding.call for finding in self.findings}
         rest = [
             CallFinding(
@@ -156,6 +160,7 @@ class _Socket:
             for call in self.calls
             if call.id not in known
         ]
+
         return comparison_totals.add_up(self.report, [*self.findings, *rest])
 
 
@@ -167,10 +172,12 @@ class _Network:
         self._plan = planned
         self._request = request
         self._files = {file.secret: file for spec in read.spec.processors for file in spec.env_file}
+
         self._name = name = planned.changes.network
         is_new = planned.changes.new
         self._applied = NetworkSpec(name=name) if is_new else control.store.flows.spec(name)
         self._old = {processor.name: processor for processor in self._applied.processors}
+
         self._versions = {
             stored.name: stored.network_version for stored in control.store.flows.processors(name)
         }
@@ -207,10 +214,12 @@ class _Network:
         is_named = not {name, address_of(self._name, name)}.isdisjoint(request.sockets)
         if not (changed or is_named):
             return None
+
         report = SocketComparison(socket=name, changed=changed, named=is_named)
         before = socket_of(old, spec.name)
         calls: list[Call] = []
         recorded = 0
+
         if obstacle := _why_not_run(spec, before, is_named=is_named):
             skipped = obstacle
         elif old is None or before is None:
@@ -224,12 +233,14 @@ class _Network:
             )
             untracked = "" if old.track is Track.ALL else f" (`track: {old.track}`)"
             skipped = "" if calls else f"no call is recorded in this period{untracked}"
+
             why = changed_functions.why_applied_is_gone(old, new, edited)
             if not (why or before.pure or is_named):
                 why = "the applied function is not marked `pure: true`"
             applied = self._versions.get(new.name)
             earlier = sum(call.version not in (0, applied) for call in calls)
             report = replace(report, against_records=why, by_earlier_versions=earlier)
+
         report = replace(report, skipped=skipped, recorded=recorded, sampled=len(calls))
         return _Socket(spec, report, calls)
 
@@ -242,6 +253,7 @@ class _Network:
                 for socket in sockets:
                     socket.report = replace(socket.report, skipped=_sentence(error))
                 return
+
             if not all(socket.report.against_records for socket in sockets):
                 try:
                     applied = Recipe(spec=self._applied, source="")
@@ -249,6 +261,7 @@ class _Network:
                 except FlowError as error:
                     for socket in sockets:
                         _without_applied(socket, _sentence(error))
+
             self._serve(new.name, sockets, homes)
 
     def _home(self, stack: ExitStack, recipe: Recipe, processor: ProcessorSpec) -> Control:
@@ -373,6 +386,7 @@ def _only(spec: NetworkSpec, processor: ProcessorSpec) -> NetworkSpec:
         for socket in processor.sockets
     )
     alone = replace(processor, sockets=sockets, run_as="", host="", labels={})
+
     others = (
         ProcessorSpec(
             name=other.name,
@@ -384,6 +398,7 @@ def _only(spec: NetworkSpec, processor: ProcessorSpec) -> NetworkSpec:
         for other in spec.processors
         if other.name != processor.name
     )
+
     return NetworkSpec(name=spec.name, processors=(alone, *others), plugs=spec.plugs)
 
 

@@ -71,21 +71,26 @@ def running(
     """
     with ExitStack() as stack:
         settings = stack.enter_context(private_instances.private_home())
+
         file = _write_project(settings)
         reader = RecipeReader("shop:app", file.parent, os.environ | settings.environment())
         stack.enter_context(closing(reader)).prepare()
         control = stack.enter_context(private_instances.private_control(settings, "flowctl demo"))
+
         report("starting a scheduler and an agent")
         recipe = reader.read()
         assert recipe is not None, "nothing outdates it"
         run_recipe.apply(control, recipe)
+
         stack.enter_context(
             private_instances.running_daemons(
                 settings, control, slots=SLOTS, interrupt=True, environment=_QUICK_CHARTS
             )
         )
+
         report(f"starting the tasks of {NETWORK}")
         waiting.until(lambda: _readiness(control), control.clock, timeout=_START_TIMEOUT)
+
         watcher = dev.Watcher(control.for_user("cli"), reader, recipe, file, on_change)
         with watcher.running(), _orders(settings):
             yield settings

@@ -81,25 +81,31 @@ def running(
         )  # for modules that open a `Flow`
         reader = RecipeReader(location, folder, os.environ | empty.environment(), refinement)
         recipe = _read_when_valid(stack.enter_context(closing(reader)), location, folder, report)
+
         network = recipe.spec.name
         home = dev_instances.home_of(network)
         settings = private_instances.private_settings(home, os.environ)
         settings.paths.make()
+
         stack.enter_context(dev_instances.running_alone(network, project_around(folder)))
         private_instances.mark_private(settings, f"dev {network}")
         control = stack.enter_context(open_control(settings, name="flowctl dev"))
         control.store.migrate()
+
         applied = recipes.find_applied(control, network)
         if applied and _has_celery_schedules(applied):
             # Read again, so that each entry of Celery's beat keeps its socket of the last session.
             recipe = reader.read(applied=applied) or recipe
+
         watcher = Watcher(control.for_user("cli"), reader, recipe, folder / location, report)
         slots = max(local_daemons.default_slots(), private_instances.needed_slots(recipe.spec))
         report(Status(f"starting {location}"))
         watcher.apply(recipe)  # before the daemons start the code of the last session
+
         stack.enter_context(
             private_instances.running_daemons(settings, control, slots=slots, interrupt=True)
         )
+
         stack.enter_context(watcher.running())
         yield Instance(settings, network, _publish(home, network))
 
@@ -247,11 +253,13 @@ class Watcher:
     def _watch(self) -> None:
         pause = _PAUSE
         clock = self._control.clock
+
         while not self._stop.wait(pause):
             began = clock.monotonic()
             before = self._stamps
             self._stamps = self._scan()
             pause = min(_LONGEST_PAUSE, max(_PAUSE, 10 * (clock.monotonic() - began)))
+
             try:
                 if changed := {path for path, _ in before.items() ^ self._stamps.items()}:
                     self._began = began
@@ -262,6 +270,7 @@ class Watcher:
             except FlowError as error:
                 self._since = None
                 self._report(Status(explain(error), is_error=True))
+
             # The process for the next read starts only now, or it would slow the workers' start.
             if not self._since:
                 self._reader.prepare()
@@ -271,18 +280,22 @@ class Watcher:
         control = self._control
         is_first = recipe is self._recipe  # each reload reads a new object
         self._recipe = recipe
+
         recipe, _ = embedded_recipes.whole(recipe, (), lambda: nullcontext(control))
         if is_first:
             self._renew_secrets(recipe.spec)
+
         plans = applying.plan(control, [run_recipe.prepare(control, recipe)])
         warnings = [*plans[0].warnings, *self._secret_warnings(recipe.spec)]
         for warning in warnings:
             if warning not in self._warnings:
                 self._report(Status(f"warning: {warning}"))
         self._warnings = warnings
+
         if is_first:
             for note in plans[0].recipe.notes:
                 self._report(Status(f"harmless: {note}"))
+
         since = health.before(control)
         applying.carry_out(control, plans)
         self._since = since

@@ -60,6 +60,7 @@ class WebhookServer:
                 start_new_session=True,
                 preexec_fn=partial(end_with_parent, os.getpid()),
             )
+
         for _ in poll(0.05, timeout=_START_TIMEOUT):
             has_ended = self._process.poll() is not None
             if serving := _SERVING.search(self._log.read_text()):
@@ -68,6 +69,7 @@ class WebhookServer:
                 return
             if has_ended:
                 break
+
         self.close()
         reason = "; ".join(self._log.read_text().splitlines()[-2:]).removeprefix("error: ")
         raise Misconfigured(f"webhooks are not served: {reason or 'the server does not start'}")

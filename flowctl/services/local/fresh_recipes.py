@@ -92,6 +92,7 @@ class RecipeReader:
         process = self.prepare()
         start = msgspec.json.encode(_Request(applied, self._refinement)) + b"\n"
         text = None
+
         try:
             while text is None:
                 with suppress(subprocess.TimeoutExpired):
@@ -101,11 +102,13 @@ class RecipeReader:
                     return None
         finally:
             self.close()
+
         if not text:
             message = (
                 f"importing {self._location} ended the process with status {process.returncode}"
             )
             raise InvalidInput(message)
+
         answer = decoding.decode(text, _Answer)
         if len(answer.recipes) != 1:
             raise InvalidInput(answer.error or f"{self._location} has several recipes: name one")
@@ -135,6 +138,7 @@ def _main(location: str) -> None:
     os.dup2(2, 1)  # modules may print
     for module in ("parse", "validate"):
         import_module(f"flowctl.recipe.load.{module}")
+
     if line := sys.stdin.buffer.readline():
         request = decoding.decode(line, _Request)
         try:
@@ -147,8 +151,10 @@ def _main(location: str) -> None:
             answer = _Answer(found)
         except FlowError as error:
             answer = _Answer(error=explain(error))
+
         output.write(msgspec.json.encode(answer))
         output.close()
+
     os._exit(0)  # modules may have started threads
 
 

@@ -96,6 +96,7 @@ def execute(
     """
     began = control.clock.monotonic()
     run_recipe.apply(control, recipe)
+
     run_id = capture.run_id if capture else RunId(new_id())
     begin, recorded = _begin(control, recipe.spec, given, run_id, is_trial=capture is not None)
     run_request = LocalRunRequest(
@@ -103,12 +104,14 @@ def execute(
     )
     if capture:
         run_request = replace(run_request, capture=True, seconds=timeout, calls=capture.calls)
+
     if serve:
         ending = serve(control, replace(run_request, seconds=timeout))
     else:
         ending = serve_in_process(control, run_request, timeout, capture)
     if ending.trouble:
         raise Refused(ending.trouble, remedy=ending.remedy)
+
     seconds = control.clock.monotonic() - began
     return run_recipe.read_results(control, recipe.spec, run_id, seconds, given), ending
 
@@ -129,12 +132,14 @@ def _begin(
     feeds = run_recipe.feeds(spec, given) or _fires(spec)
     outgoing = []
     recorded: dict[str, RecordedContext] = {}
+
     for feed in feeds:
         socket = sockets.find(control, address_of(spec.name, feed.socket))
         around = repeating.collectors_around(control, socket) if is_trial else []
         schedule = socket.spec.schedule
         due = due_text(schedule, control.clock.now()) if schedule else ""
         options = SendOptions(run_id=run_id, due=due)
+
         for payload in sendable(control, spec.name, feed.payloads):
             message = Message.first(
                 CallId(new_id()),
@@ -143,14 +148,17 @@ def _begin(
                 sent_at=control.clock.now(),
                 argument=payload.argument,
             )
+
             tickets = tuple(
                 issue(collector, message.id) for collector in around if collector.generator
             )
             message = replace(message, gathers=tickets)
+
             if feed.recorded:
                 message = feed.recorded.applied_to(message)
                 recorded[message.id] = feed.recorded
             outgoing.append(Outgoing(queue=socket.queue, message=message))
+
     return tuple(outgoing), recorded
 
 
@@ -173,16 +181,19 @@ def serve_in_process(
     """Carry out a request in a new process, and return how it ended."""
     descriptor, name = tempfile.mkstemp(prefix="local-", dir=control.settings.paths.run)
     file = Path(name)
+
     try:
         with os.fdopen(descriptor, "wb") as stream:
             stream.write(write(run_request))
         if capture:
             return _run_captured(control, file, timeout, capture)
+
         status = _wait(control, file, timeout)
         if status == 130:
             raise KeyboardInterrupt
         if status:
             raise FlowError(_early_end(status), remedy="without --local only that call would fail")
+
         _warn_of_outside_sends(control)
         return read(file.read_bytes(), Ending)
     finally:
@@ -212,6 +223,7 @@ def _run_captured(control: Control, file: Path, timeout: float, capture: Capture
         "PYTHONUNBUFFERED": "1",
         "PYTHONBREAKPOINT": "0",
     }  # there is no terminal for a debugger
+
     with tempfile.TemporaryFile(dir=control.settings.paths.run) as printed:
         process = subprocess.Popen(
             _command(file),
@@ -221,15 +233,18 @@ def _run_captured(control: Control, file: Path, timeout: float, capture: Capture
             stderr=subprocess.STDOUT,
             **process_groups.SEPARATE,
         )
+
         try:
             stopped = _watch(control, process, file, printed, timeout, capture)
         finally:
             _interrupt(process)
             process_groups.kill(process)  # with the programs that functions started
             process.wait()
+
         if stopped or process.returncode:
             is_late = stopped == _late(timeout)
             return Ending(stopped=stopped or _early_end(process.returncode), is_late=is_late)
+
         ending = read(file.read_bytes(), Ending)
         if ending.trouble:
             printed.seek(0)
@@ -283,6 +298,7 @@ def _wait(control: Control, file: Path, timeout: float) -> int:
         env={**os.environ, **control.settings.environment()},
         stdout=shown,
     )
+
     running = RunningTime(control.clock, file)
     try:
         with _without_interrupts():

@@ -175,11 +175,13 @@ def init(folder: Path) -> Initialized:
     root = folder.resolve()
     if app := next(_apps(root), None):
         return Initialized([], app, _install_command(root))
+
     package = _package(root)
     name = re.sub(r"[^a-z0-9]+", "-", package.name.lower()).strip("-")[:50]
     tasks = _unused(package, "tasks.py", "flowctl_tasks.py")
     module = f"{package.name}.{tasks.stem}"
     test = _unused(root / "tests", f"test_{tasks.name}", f"test_{package.name}_flowctl.py")
+
     files = {tasks: _TASKS.format(name=name), test: _TESTS.format(module=module)}
     optional = {package / "__init__.py": "", root / ".gitignore": _GITIGNORE}
     if not any((root / manifest).exists() for manifest in _MANIFESTS):
@@ -187,6 +189,7 @@ def init(folder: Path) -> Initialized:
             name=name, dependencies=_dependencies()
         )
     files |= {file: text for file, text in optional.items() if not file.exists()}
+
     _write(files)
     return Initialized(
         sorted(files), Found(f"{module}:app", package.parent), _install_command(root)
@@ -199,6 +202,7 @@ def _package(root: Path) -> Path:
     with suppress(OSError, NotText, ValueError, KeyError, TypeError):
         name = str(tomllib.loads(texts.read(root / "pyproject.toml"))["project"]["name"])
     name = re.sub(r"[^a-z0-9]+", "_", name.lower()).strip("_")
+
     base = root / "src" if any(root.glob("src/*/__init__.py")) else root
     packages = [file.parent for file in base.glob("*/__init__.py")]
     packages = [
@@ -208,6 +212,7 @@ def _package(root: Path) -> Path:
     ]
     if len(packages) == 1:
         return packages[0]
+
     if not name[:1].isalpha() or keyword.iskeyword(name) or name in _TAKEN:
         name = f"app_{name}".rstrip("_")
     return base / (f"{name}_tasks" if (base / f"{name}.py").exists() else name)

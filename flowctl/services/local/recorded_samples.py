@@ -85,12 +85,14 @@ class SampleWriter:
         """Write the calls that can run, and return findings for the others."""
         records = self._control.store.traffic.calls
         untried = []
+
         with file.open("wb") as lines:
             for page in call_pages.by_input_size(self._control, calls, _PAGE):
                 on_page()
                 ids = [call.id for call in page]
                 inputs = records.inputs(ids)
                 results = {call.id: result for call, result in records.outcomes(ids)}
+
                 for call in page:
                     sampled = self._sampled(call, inputs.get(call.id), results.get(call.id))
                     if isinstance(sampled, ComparedCall):
@@ -105,6 +107,7 @@ class SampleWriter:
                             reason=sampled,
                         )
                     )
+
         return untried
 
     def _sampled(self, call: Call, given: Value | None, result: Value | None) -> ComparedCall | str:
@@ -131,6 +134,7 @@ class SampleWriter:
             has_failed=call.status is CallStatus.FAILED,
             duration=call.duration or 0.0,
         )
+
         if result is not None and not compared.has_failed:
             values = self._streamed(call) if self._is_stream else None
             with suppress(TooLarge, NotFound, Misconfigured):
@@ -138,6 +142,7 @@ class SampleWriter:
                 return replace(
                     compared, result=Value(result.body, result.content_type), values=values
                 )
+
         return compared
 
     def _streamed(self, call: Call) -> tuple[Value, ...] | None:

@@ -83,27 +83,32 @@ def write_test(
         raise InvalidInput(
             f'"{location}" is not a Python file', remedy="use a name such as test_price.py"
         )
+
     usable = [explanation for explanation in explained if explanation.example]
     if not usable:
         raise Refused(
             "no test was written: no failed call has an input that you can read",
             remedy="`flowctl errors show CALL` shows what is on record",
         )
+
     explanation = max(usable, key=_is_caused_by_input)
     call = control.store.traffic.calls.get(explanation.example)
     network, socket = renamed_queues.present_sockets(control, [call])[call.id]
     control.store.flows.socket(socket, network)
+
     given = repeating.read_input(control, call)
     if full_size(given.body) > MOST_BYTES:
         raise Refused(
             f"the input of {call.id} is over the limit of {MOST_BYTES >> 20} MiB for a test",
             remedy=f"flowctl try RECIPE --from {call.id} runs it",
         )
+
     locations = split_layer_names(recipe or control.store.flows.network(network).recipe)
     loaded = [_recipe(merged, network, file) for merged in locations]
     original = original_of(network) if control.store.environments.of(network) else network
     address = address_of(original, socket)  # the test loads no copy
     _create(file, source(explanation, address, self_contained(control, given), *loaded))
+
     doubt = (
         "" if _is_caused_by_input(explanation) else "; no input stands out, so the test may pass"
     )
@@ -134,6 +139,7 @@ def source(explanation: Explanation, socket: str, given: Value, *locations: str 
         else repr(location)
         for location in locations
     )
+
     is_crash = explanation.type == "killed"
     imports = ""
     if value.startswith("json."):
@@ -144,6 +150,7 @@ def source(explanation: Explanation, socket: str, given: Value, *locations: str 
         imports += "from pathlib import Path\n"
     if is_crash:
         imports += "\nfrom flowctl import LocalFlow\n"
+
     test = (_CRASH_TEST if is_crash else _TEST).format(
         name=re.sub(
             r"[^a-z0-9]+", "_", f"{explanation.socket} raises no {explanation.type}".lower()
@@ -152,6 +159,7 @@ def source(explanation: Explanation, socket: str, given: Value, *locations: str 
         socket=socket,
         named=", named=True" if given.content_type == ARGUMENTS else "",
     )
+
     return _SOURCE.format(
         imports=imports + "\n" if imports else "",
         call=printable(explanation.example),

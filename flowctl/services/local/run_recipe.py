@@ -96,6 +96,7 @@ def sources(spec: NetworkSpec) -> list[str]:
         for processor_spec in spec.processors
         if processor_spec.canvas
     }
+
     return [
         name
         for processor in spec.processors
@@ -115,6 +116,7 @@ def sinks(spec: NetworkSpec, given: Sequence[SocketInputs] = ()) -> list[str]:
     receiving = {task_lookup.in_recipes([spec], socket_inputs.socket) for socket_inputs in given}
     receiving |= {plug.target for plug in plugs}
     sending: set[str] = {plug.source for plug in plugs if plug.kind is PlugKind.RESULT}
+
     canvas_names = [
         processor_spec.name for processor_spec in spec.processors if processor_spec.canvas
     ]
@@ -123,8 +125,10 @@ def sinks(spec: NetworkSpec, given: Sequence[SocketInputs] = ()) -> list[str]:
         for name in canvas_names
         if socket_name(name, START) in receiving
     }
+
     sending |= canvases.called_sockets(spec.processors) - receiving
     sending |= {socket_name(name, START) for name in canvas_names}
+
     return [
         name
         for processor in spec.processors
@@ -205,6 +209,7 @@ def execute(
     began = control.clock.monotonic()
     recipe = recipes.as_copy(control, recipe)
     _load_present_code(control, recipe, timeout)
+
     inputs = feeds(recipe.spec, given)
     run_id = RunId(new_id())
     for socket_inputs in inputs:
@@ -214,6 +219,7 @@ def execute(
             socket_inputs.payloads,
             run_id,
         )
+
     has_inputs = any(socket_inputs.payloads for socket_inputs in inputs)
     job = started_runs.JobState(control, run_id)
     check = partial(_check_run, control, recipe.spec, job, on_progress, has_inputs=has_inputs)
@@ -223,6 +229,7 @@ def execute(
         # Without inputs only schedules make calls, and the timeout is the regular end.
         if has_inputs:
             raise
+
     seconds = control.clock.monotonic() - began
     return read_results(control, recipe.spec, run_id, seconds, given)
 
@@ -307,19 +314,23 @@ def read_results(
     run_ids = started_runs.find(control, run_id, seconds)
     recorded = [call for id_ in run_ids for call in records.run(id_)]
     steps = {call.id for call in recorded if call.canvas}  # their results go to their compositions
+
     failures: list[Call] = []
     undecided = Counter[str]()
     unmatched = Counter[str]()
+
     for id_ in run_ids:
         for call, result in records.results_of(id_, end_sockets):
             if call.id not in steps:
                 results.setdefault(call.socket, []).append(result)
         failed = CallFilter(run_id=id_, status=(CallStatus.FAILED,), limit=_LISTED, ascending=True)
         failures += records.page(failed)[0]
+
         for held in stored_calls.count_held(control, HeldQuery(run_id=id_)):
             if held.reason in UNTIL_DECIDED:
                 counts = undecided if held.reason is HoldReason.APPROVAL else unmatched
                 counts[socket_of(held.socket)] += held.count
+
     return RunResults(
         run_id=run_id,
         count=RunCount.of(recorded),
@@ -345,15 +356,18 @@ def read_feed(text: str, *, stdin: Callable[[], bytes]) -> SocketInputs:
         raise InvalidInput(
             f'invalid input "{text}"', remedy="write TASK=JSON, TASK=@FILE or TASK=-"
         )
+
     if value == "-":
         return SocketInputs(socket=socket, payloads=(calls.json_payload(stdin()),))
     if not value.startswith("@"):
         return SocketInputs(socket=socket, payloads=(calls.json_payload(value),))
+
     file = Path(value[1:])
     try:
         content = file.read_bytes()
     except OSError as error:
         raise InvalidInput(f"cannot read {file}: {error.strerror}") from error
+
     if file.suffix != ".jsonl":
         return SocketInputs(socket=socket, payloads=(calls.json_payload(content),))
     lines = (line.encode() for line in texts.lines(io.BytesIO(content), str(file)))

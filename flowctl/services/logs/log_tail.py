@@ -65,6 +65,7 @@ class Tail:
         new_lines: list[Line] = []
         dropped = 0
         is_cut = False
+
         for file in logs.files(control.settings.paths.logs, self._filter):
             lines, left = self._read_new_lines(file)
             # What functions print has their socket as its source, but belongs to their worker, too.
@@ -72,11 +73,13 @@ class Tail:
             new_lines += [line for line in lines if self._matches(line, source)]
             dropped += left
             is_cut |= self._first and self._lacks_earlier(file, lines)
+
         new_lines = logs.in_order(new_lines)
         came = len(new_lines) + dropped
         if len(new_lines) > self._most:
             dropped += len(new_lines) - self._most
             new_lines = new_lines[-self._most :]
+
         first = self._first
         self._first = False
         return Piece(
@@ -102,17 +105,20 @@ class Tail:
                 begin = self._offsets.get(file, max(0, size - BACK) if self._first else 0)
                 # A log that shrank was cut: it is read from its beginning.
                 begin = begin if begin <= size else 0
+
                 most = BACK if self._first else MOST_BYTES
                 start = begin
                 left = 0
                 if size - begin > most:
                     start = size - most
                     left = _lines_between(stream, begin, start) + 1  # and the one it begins within
+
                 stream.seek(start)
                 raw = stream.read(size - start)
                 changed = datetime.fromtimestamp(os.fstat(stream.fileno()).st_mtime, UTC)
         except OSError:
             return [], 0
+
         whole = raw.rfind(b"\n") + 1  # what is being written at this moment comes the next time
         self._offsets[file] = start + whole
         raw = raw[raw.find(b"\n") + 1 if start != begin else 0 : whole]

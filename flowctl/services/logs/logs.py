@@ -247,15 +247,18 @@ def follow(
     shown_calls: dict[str, None] = {}
     since = control.clock.now()
     tagged = TaggedLines(log_filter)
+
     for _ in poll(_PAUSE):
         # Read before the files, which then have the lines of these calls, if they were logged.
         printed = list(_printed_lines(control, replace(log_filter, since=since)))
         log_files = files(folder, log_filter)
         fresh = [line for file in log_files for line in _read_new_lines(file, offsets, log_filter)]
         fresh = tagged.take(control, [*fresh, *others()])
+
         shown_calls.update(dict.fromkeys(line.call_id for line in fresh if line.call_id))
         fresh += [line for line in printed if line.call_id not in shown_calls]
         shown_calls.update(dict.fromkeys(line.call_id for line in fresh if line.call_id))
+
         if batch := in_order(line for line in fresh if matches(line)):
             yield batch
         since = max(since, control.clock.now() - timedelta(seconds=30))
@@ -314,6 +317,7 @@ def _first_moment(text: str) -> datetime | None:
 def _read_new_lines(file: Path, offsets: dict[Path, int], log_filter: Filter) -> list[Line]:
     if not _may_mention(source_of(file), log_filter.names):
         return []
+
     try:
         with file.open("rb") as stream:
             size = stream.seek(0, 2)
@@ -321,12 +325,14 @@ def _read_new_lines(file: Path, offsets: dict[Path, int], log_filter: Filter) ->
             # A log that shrank was cut: read it from its beginning.
             begin = stream.seek(begin if begin <= size else 0)
             raw = stream.read()
+
             whole = raw.rfind(b"\n") + 1  # what is being written at this moment comes the next time
             text = raw[:whole].decode(errors="replace")
             offsets[file] = begin + whole
             changed = _modification_time(stream)
     except OSError:
         return []
+
     lines = parse(source_of(file), text, _first_moment(text) or changed)
     return _lines_about(lines, log_filter.names)
 
@@ -335,16 +341,19 @@ def parse(source: str, text: str, at: datetime = _EARLIEST) -> list[Line]:
     """Return the lines of a log with their times; `at` is that of lines before the first record."""
     level = "info"
     lines = []
+
     for raw in hide_links(text, "***").splitlines():  # logs that 0.5.0 wrote have them
         record = _record(raw)
         if record is None:
             lines.append(Line(at=at, source=source, level=level, text=without_sequences(raw)))
             continue
+
         at = _moment(record.get("at"), at)
         level = str(record.get("level", "info"))
         if "stream" in record:
             lines.append(_print_of(record, at, source))
             continue
+
         rest = {key: value for key, value in record.items() if key not in _OWN}
         more = " ".join(f"{key}={value}" for key, value in rest.items())
         texts = [
@@ -354,6 +363,7 @@ def parse(source: str, text: str, at: datetime = _EARLIEST) -> list[Line]:
         lines += [
             Line(at=at, source=source, level=level, text=without_sequences(part)) for part in texts
         ]
+
     return lines
 
 

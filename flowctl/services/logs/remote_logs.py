@@ -100,6 +100,7 @@ class LogResponse:
         if self._same:
             yield Report(agent=self._agent, place=self._place, same=True)
             return
+
         piece = self._tail.poll(control)
         lines = piece.lines
         for begin in range(0, max(1, len(lines)), _LETTER_LINES):
@@ -223,6 +224,7 @@ def request_logs(control: Control, log_filter: Filter) -> HostLogs:
         lifetime=LIFETIME,
         requester=place(control.settings.paths.logs),
     )
+
     agents = [] if control.settings.state.startswith("sqlite:") else control.store.fleet.agents()
     expected = [agent.name for agent in agents if agent.status in _ANSWERING]
     absent = {
@@ -230,6 +232,7 @@ def request_logs(control: Control, log_filter: Filter) -> HostLogs:
         for agent in agents
         if agent.status not in _ANSWERING and _may_have_other_lines(control, agent, log_filter)
     }
+
     if expected or absent:
         request.send()
     return HostLogs(request, expected, absent, control.clock.monotonic())
@@ -261,9 +264,11 @@ class MergedLogs:
             log_filter = logs.restrict_filter(control, self._filter)
             self._tail = Tail(log_filter)
             self._hosts = request_logs(control, log_filter)
+
         here = self._tail.poll(control)
         there = self._hosts.take(control)
         lines = self._tagged.take(control, [*here.lines, *there.lines])
+
         return msgspec.structs.replace(
             here,
             lines=tuple(logs.visible(control, in_order(lines))),

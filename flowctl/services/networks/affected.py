@@ -69,10 +69,12 @@ def _pause_warnings(control: Control, changes: Changes) -> Iterator[str]:
     """Yield a warning for each socket that moves out of a processor that is paused or stopped."""
     if not (moved := moves(changes)):
         return
+
     suspensions = {
         processor.name: socket_state.main_obstacle(processor, among=socket_state.SUSPENSIONS)
         for processor in control.store.flows.processors(changes.network)
     }
+
     for old, new in moved.items():
         source = processor_of(SocketName(old))
         target = processor_of(SocketName(new))
@@ -88,11 +90,14 @@ def socket_pause_notes(control: Control, changes: Changes, target: NetworkSpec) 
     """Yield the sockets that stay paused, and those whose pause ends because they are removed."""
     if changes.new or changes.is_empty:
         return
+
     new_names = renames(changes, target)
     removed = {change.name for change in changes.of("socket", "remove")} - new_names.keys()
+
     for socket in control.store.flows.sockets(changes.network):
         if not socket.paused:
             continue
+
         name = socket_name(changes.names.get(socket.processor, socket.processor), socket.spec.name)
         if name not in removed:
             name = SocketName(new_names.get(name, name))
@@ -113,6 +118,7 @@ def _queue_limit_warnings(control: Control, changes: Changes) -> Iterator[str]:
     """Yield a warning for each queue of RabbitMQ whose `max_length` or `ttl` changes."""
     if control.settings.broker.startswith("embedded:"):
         return
+
     for change in changes.changes:
         before = change.before
         after = change.after
@@ -123,6 +129,7 @@ def _queue_limit_warnings(control: Control, changes: Changes) -> Iterator[str]:
             network, socket = resolve_reference(changes.network, after.target)
         else:
             continue
+
         if (before.queue.max_length, before.queue.ttl) != (after.queue.max_length, after.queue.ttl):
             remedy = outdated_queues.remedy(network, processor_of(socket))
             yield (
@@ -145,6 +152,7 @@ def _priority_warnings(control: Control, changes: Changes) -> Iterator[str]:
             continue
         if before.priority == after.priority:
             continue
+
         name = _present_queue(changes, named_queue(changes.network, change.name))
         plugs = control.store.flows.plugs(changes.network)
         queue_names = [name, *(plug.queue for plug in plugs if plug.spec.target == change.name)]
@@ -250,6 +258,7 @@ def work(control: Control, changes: Changes) -> tuple[AffectedWork, ...]:
         for change in changes.of("processor")
         if change.action == "remove" or change.restarts
     }
+
     waiting = _count_waiting(control, changes) if actions else {}
     by_processor = [
         AffectedWork(

@@ -51,6 +51,7 @@ def misfit_warning(
     """Return the warning for a socket with new parameters; empty if all its schedules fit."""
     name = socket_of(queue)
     count, example = 0, ""
+
     try:
         for key, reason in _misfits(control, queue, parameters):
             count += 1
@@ -60,6 +61,7 @@ def misfit_warning(
             f"the parameters of {name} change, and this account may not read whether the arguments"
             " of its run-time schedules fit them"
         )
+
     if not count:
         return ""
     return (

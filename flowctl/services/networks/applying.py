@@ -313,6 +313,7 @@ def by_dependency(plans: Sequence[Plan]) -> list[Plan]:
             before[name] |= (new - old) & before.keys()
             for other in (old - new) & before.keys():
                 before[other].add(name)
+
     sorter = TopologicalSorter(before)
     order = list[str]()
     with suppress(CycleError):
@@ -320,6 +321,7 @@ def by_dependency(plans: Sequence[Plan]) -> list[Plan]:
     while ready := sorter.get_ready():
         order += ready
         sorter.done(*ready)
+
     positions = {name: position for position, name in enumerate(order)}
     return sorted(plans, key=lambda plan: positions.get(plan.changes.network, len(positions)))
 

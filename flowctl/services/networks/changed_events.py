@@ -38,6 +38,7 @@ def _of_event(
 ) -> Iterator[str]:
     name = socket_of(socket)
     kept, waits = (_count_held(control, side) for side in socket_pair(socket))
+
     if after is None:
         if kept or waits:
             yield (
@@ -45,13 +46,16 @@ def _of_event(
                 f" and drops {plural(kept, 'kept event')}; see them with `flowctl ls waits`"
             )
         return
+
     if before.named_by != after.named_by and (kept or waits):
         yield (
             f"new events of {name} are named by {after.named_by}, but {plural(waits, 'open wait')}"
             f" and {plural(kept, 'kept event')} keep their names by {before.named_by}"
         )
+
     if before.schemas == after.schemas:
         return
+
     if waits:
         yield (
             f"the type of the event {name} changes with {plural(waits, 'open wait')};"
@@ -68,6 +72,7 @@ def _count_held(control: Control, socket: QueueName) -> int:
 def _of_kept(control: Control, socket: QueueName, after: SocketSpec, count: int) -> Iterator[str]:
     held = stored_calls.held_calls(control, HeldQuery(socket=socket), limit=_MOST_CHECKED)
     readable = [call.message for call in held if call.message.content_type]
+
     misfits = [
         message.id[:12] for message in readable if event_checks.type_problem(after, message.body)
     ]
@@ -77,6 +82,7 @@ def _of_kept(control: Control, socket: QueueName, after: SocketSpec, count: int)
             f" {plural(len(misfits), 'kept event')}: {first_of(misfits)};"
             " a step that receives one fails as `schema`"
         )
+
     if unchecked := max(0, count - len(readable)):
         yield (
             f"the type of {socket_of(socket)} changes, and {plural(unchecked, 'kept event')}"

@@ -81,10 +81,12 @@ def _read(root: Path, paths: Sequence[Path], spec: NetworkSpec) -> Checkout | No
     commits = _git(root, "rev-list", "--ignore-missing", f"-n{_ANCESTORS}", "HEAD", "--").split()
     if not (tracked and commits):
         return None
+
     # The object itself: in a shallow clone, `rev-list` and `log` hide its parents.
     header = _git(root, "cat-file", "commit", commits[0]).partition("\n\n")[0]
     parents = re.findall(r"^parent (\w+)", header, re.MULTILINE)
     time = re.search(r"^committer .* (\d{1,11}) \S+$", header, re.MULTILINE)
+
     changed = _git(root, "status", "--porcelain", "--untracked-files=no", "--", *inside)
     files = {str(path) for path in paths if path.is_file()}
     return Checkout(
@@ -135,6 +137,7 @@ def _git(root: Path, *arguments: str) -> str:
         raise InvalidInput("git is not installed") from error
     except (OSError, subprocess.SubprocessError) as error:
         raise InvalidInput(f"git failed: {error}") from error
+
     if process.returncode:  # the message has git's remedy, such as that for `safe.directory`
         raise InvalidInput(" ".join(["git:", *process.stderr.decode(errors="replace").split()]))
     return os.fsdecode(process.stdout)

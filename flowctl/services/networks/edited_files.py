@@ -132,6 +132,7 @@ def _summarize(answers: Iterable[AgentResponse], names: set[str], silent: set[st
         for code in answer.codes:
             files[code.processor].update(code.edited)
             digests[code.processor][answer.agent] = code.digest
+
     return Edited(
         files={name: tuple(sorted(files[name])) for name in sorted(names) if files[name]},
         differing={

@@ -64,6 +64,7 @@ def find_entry_socket(control: Control, call: Call) -> EntrySocket | None:
     """
     if call.parent or call.plug:
         return None
+
     flows = control.store.flows
     network, name = renamed_queues.present_sockets(control, [call])[call.id]
     try:
@@ -72,9 +73,11 @@ def find_entry_socket(control: Control, call: Call) -> EntrySocket | None:
         socket = flows.socket(name, network)
     except (NotFound, InvalidInput):  # a canvas, or a deleted socket
         return None
+
     exits = embedding.exits(_with_copies(control, network), name)
     if exits is None or exits == (name,):
         return None
+
     exits = renamed_queues.with_former(control, network, exits)
     return EntrySocket(**structs.asdict(socket), exits=exits)
 
@@ -97,20 +100,25 @@ def outcome(control: Control, socket: EntrySocket, ids: Sequence[CallId]) -> Ans
     """
     traffic = control.store.traffic
     run_id = ids[0]
+
     # Until then the run does not know of the further arguments of a client.
     has_arrived = len(ids) == 1 or len(traffic.calls.find(ids)) == len(ids)
     state = traffic.runs.state(run_id)  # first: the last result may come meanwhile
     for call, result in traffic.calls.results_of(run_id, socket.exits):
         return Answer(id=call.id, socket=call.socket, status=call.status, result=result)
+
     if not (has_arrived and state and state.is_at_rest):
         return None
+
     exits = renamed_queues.with_present(control, socket.network, socket.exits)
     if exits != socket.exits:  # they were renamed in the meantime
         return outcome(control, structs.replace(socket, exits=exits), ids)
+
     call_filter = CallFilter(run_id=run_id, status=_FAILED, limit=_MOST_FAILURES, ascending=True)
     for call in traffic.calls.page(call_filter)[0]:
         if failure := _failure(call):
             return failure
+
     return _outcome_of_others(control, socket, run_id) if state.has_ended else None
 
 
@@ -118,15 +126,18 @@ def _outcome_of_others(control: Control, socket: EntrySocket, first: CallId) -> 
     """Return the outcome of a run without a result or a failure."""
     handovers = Handovers(control, RunId(first))
     calls = handovers.calls.values()
+
     exits = [call.id for call in calls if call.socket in socket.exits]
     exit_outcomes = control.store.traffic.calls.outcomes(exits) if exits else ()
     for call, result in exit_outcomes:
         if result is not None:
             return Answer(id=call.id, socket=call.socket, status=call.status, result=result)
+
     if not handovers.is_complete:
         return None
     if failed := next(filter(None, map(_failure, calls)), None):
         return failed
+
     if value := handovers.ambiguous:
         message = (
             f"the value was joined at {value.socket} in run {value.run_id}, which has several "
@@ -134,6 +145,7 @@ def _outcome_of_others(control: Control, socket: EntrySocket, first: CallId) -> 
         )
         failure = Failure(type="AmbiguousResult", message=message)
         return Answer(id=first, socket=socket.name, status=CallStatus.FAILED, failure=failure)
+
     return Answer(id=first, socket=socket.name, status=CallStatus.FINISHED, result=NULL)
 
 

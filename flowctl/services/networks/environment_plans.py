@@ -47,12 +47,14 @@ def as_copy(control: Control, given: NetworkSpec, environment: str) -> NetworkSp
             f"--{other}",
             remedy="write a name without two hyphens into the app or recipe",
         )
+
     control.store.environments.check_free(name)
     if len(name) > _LONGEST_NAME:
         raise InvalidInput(
             f"the name {name} has more than {_LONGEST_NAME} characters",
             remedy="choose a shorter name for the environment",
         )
+
     spec = environment_copies.as_copy(given, environment, _named_before(control, name))
     return replace(spec, agents=()) if control.environment else spec
 
@@ -104,6 +106,7 @@ def of_saved(control: Control, recipe: Recipe, file: str) -> str:
 def check(control: Control, recipe: Recipe, changes: Changes) -> None:
     """Raise `Refused` for a plan that links two environments, or a copy that cannot be new."""
     spec, environment = recipe.spec, recipe.environment or ""
+
     # A network that does not exist yet may be applied together with this one.
     place_of = control.store.environments.of if environment else partial(of_name, control)
     named = environment_copies.named_networks(spec) - {spec.name}
@@ -114,6 +117,7 @@ def check(control: Control, recipe: Recipe, changes: Changes) -> None:
                 f"which is in {title_of(place_of(other))}",
                 remedy=f"name an app in {title_of(environment)}",
             )
+
     if environment and changes.new and unfinished_removals.find(control, spec.name):
         raise Refused(
             f"environment {environment} is being deleted",

@@ -59,21 +59,26 @@ def remove(control: Control, copies: Sequence[str], *, purge: bool) -> Iterator[
     present = [
         network.name for network in networks.list_networks(control) if network.name in copies
     ]
+
     for name in present:
         networks.check_deletable(control, name, together=copies)
         if not purge:
             names = queues.of_topology(networks.topology(control, name))
             waiting = backlog.count_left_by_removal(control, names)
             networks.refuse_while_waiting(waiting, name, "add --purge to drop them")
+
     for name in present:
         networks.delete(control, name, purge=True, together=copies)
         yield f"{name} deleted"
+
     yield from _await_workers(control, copies)
+
     for name in copies:
         _refuse_applied(control, copies)
         _delete_queues(control, name)
         control.store.erasure.erase(name)
         control.store.project_files.delete_unused(name)
+
     _end_rights(control, copies)
 
 

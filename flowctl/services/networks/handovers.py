@@ -31,16 +31,19 @@ class _Run:
         state = traffic.runs.state(run_id)  # first: calls may follow
         self.is_at_rest = state is not None and state.is_at_rest
         self.calls = traffic.calls.run(run_id)
+
         self.results = defaultdict[str, list[Call]](list)
         """The children and retries of each call."""
         self.receivers = defaultdict[str, list[Call]](list)
         """By socket, the calls that may have received values of its join or gather."""
+
         for call in self.calls:
             for source in filter(None, (call.parent, call.replays)):
                 self.results[source].append(call)
             is_value = call.status in _OF_VALUES and call.started_at is None
             if not (is_value or call.replays):
                 self.receivers[call.socket].append(call)
+
         values = [call.id for call in self.calls if call.status is CallStatus.JOINED]
         self.joined_by = dict(traffic.joins.links(values, JOINED_BY)) if values else {}
 
@@ -57,8 +60,10 @@ class Handovers:
         """Whether no further call can result from them."""
         self.ambiguous: Call | None = None
         """A value of which the records do not show which of several calls has received it."""
+
         self._run_id = run_id
         self._joined_in_run: deque[Call] = deque()
+
         handed_over = CallFilter(run_id=run_id, status=_HANDED_OVER, limit=1)
         if control.store.traffic.calls.page(handed_over)[0]:
             self._add_with_descendants(

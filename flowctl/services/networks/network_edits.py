@@ -197,12 +197,14 @@ def with_socket(processor: str, socket: SocketSpec, *, was: SocketSpec | None = 
             (existing for existing in owner.sockets if existing.name == socket.name), None
         )
         name = socket_name(processor, socket.name)
+
         if was is not None:
             if present is None:
                 raise NotFound("socket", name)
             _refuse_other(was, present)
         elif present is not None:
             raise Conflict(f'socket "{name}" exists', remedy=f"flowctl update socket {name}")
+
         grown = replace(owner, sockets=_sort_by_name([*others, socket]))
         rest = [existing for existing in network.processors if existing.name != processor]
         return replace(network, processors=_sort_by_name([*rest, grown]))

@@ -64,6 +64,7 @@ def request(control: Control, network: str, verb: str) -> Requested:
             f"cannot {verb} {noun} {network}: {_with_states(left)}",
             remedy=f"flowctl start {noun} {network}",
         )
+
     names = [processor.name for processor in fitting]
     flows = control.store.flows
     changed = change_log.record_network_change(

@@ -26,6 +26,7 @@ def check(control: Control, network: str) -> Finding | None:
     used = {processor.spec.network for processor in flows.processors(network)} - {""}
     if not used or not used <= {other.name for other in flows.networks()}:
         return None
+
     names = ", ".join(sorted(used))
     try:
         changes = flows.with_copies(Changes(network=network, new=False))
@@ -37,6 +38,7 @@ def check(control: Control, network: str) -> Finding | None:
             return None
         text = f"network {network} runs an earlier version of {names}"
         remedy = f"flowctl export {network} | flowctl apply -y -"
+
     return Finding("copies", Severity.NOTICE, text, remedy, kind="network", name=network)
 
 

@@ -21,6 +21,7 @@ def check_engines(control: Control, spec: NetworkSpec) -> None:
     pinned = [deployment for deployment in spec.deployments if deployment.processor in images]
     if not pinned:
         return
+
     agents = {agent.name: agent for agent in control.store.fleet.agents()}
     for deployment in pinned:
         agent = agents.get(deployment.agent)

@@ -98,6 +98,7 @@ def read(
     """
     if control:
         applied = partial(recipes.find_applied, control)
+
     given = (
         [locations]
         if isinstance(locations, str) or not isinstance(locations, Sequence)
@@ -105,6 +106,7 @@ def read(
     )
     if not given:
         raise InvalidInput("no app or recipe given")
+
     outside = recipe_reading.outside_with(variables)
     if isinstance(given[0], str) and (named := _APPLICATION.fullmatch(given[0])):
         files = [layer for location in given[1:] for layer in _layers(location, stdin)]
@@ -113,11 +115,13 @@ def read(
     else:
         networks = by_network((_layers(location, stdin) for location in given), outside)
         found = [_complete(layers, outside, applied, warns=warns) for layers in networks]
+
     for name in sorted(variables.keys() - outside.known):
         by_lower_case = {known.lower(): known for known in outside.known}
         near = by_lower_case.get(nearest(name.lower(), by_lower_case))
         remedy = f'did you mean "{near}"?' if near else f"write ${{{name}}} in a recipe, or omit it"
         raise InvalidInput(f'no recipe declares or uses the variable "{name}"', remedy=remedy)
+
     return found
 
 
@@ -145,6 +149,7 @@ def _complete(
     declared = next((layer for layer in layers if isinstance(layer, _AppLayer)), None)
     if not (declared and (app := declared.app)):
         return recipe_reading.complete(layers, outside, applied=applied, warns=warns)
+
     try:
         loaded = recipe_reading.complete(layers, outside, applied=applied, warns=warns)
     except RecipeError as error:
@@ -157,8 +162,10 @@ def _complete(
             for problem in error.problems
         )
         raise RecipeError(problems, source=error.source) from None
+
     if not warns:
         return loaded
+
     with _importing_from(Path.cwd(), Path.cwd() / "src"):  # annotations may import
         warnings = (*loaded.warnings, *type_warnings(app))
         return replace(loaded, warnings=warnings, parameters=parameters_of(app))
