@@ -72,6 +72,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     options = command_line().parse_args(arguments)
     hide()
     stop_deferring()
+
     try:
         settings = load(overrides={"agent": options.name})
         worker_timeouts.current()  # an invalid value would end every worker

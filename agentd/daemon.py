@@ -101,6 +101,7 @@ class Daemon:
         self._inbox = inbox
         self._clock = clock
         self._stop_workers = stop_workers
+
         self._code: int | None = None
         """The exit code of this process; None while it is to continue."""
         self._next_tick = 0.0
@@ -109,6 +110,7 @@ class Daemon:
         """Whether the disk refused the last heartbeat file; see `Tick.blind`."""
         self._is_alarmed = True
         """`Lookout.is_alarmed` at the last heartbeat; all workers are woken when it turns true."""
+
         self._starts: list[StartWorker] = []
         """Workers that wait for the preloaded process."""
         self.view = DaemonStatus(clock.monotonic(), "starts", "", 0, {}, 0)
@@ -141,13 +143,16 @@ class Daemon:
         if wait <= 0:
             self._tick()
             return
+
         try:
             event = self._inbox.get(timeout=min(wait, START_POLL) if self._starts else wait)
         except Empty:
             return
+
         if isinstance(event, StatusFileChanged):
             self._next_tick = 0.0
             return
+
         self._handle(self._to_input(event))
         if isinstance(event, AssignmentsRead):
             self._worker_processes.announce(event)
@@ -257,14 +262,17 @@ class Daemon:
         self._handle(Tick(self._worker_processes.read_reports(), self._blind))
         for changed_inputs in self._builders.changed_inputs(self._machine.deployments):
             self._handle(changed_inputs)
+
         is_soon = self._machine.is_changing or self._builders.has_failed
         self._next_tick = min(now + (TICK if is_soon else IDLE_TICK), self._machine.beat_due)
         self._publish_status()
+
         if now >= self._next_touch:
             self._next_touch = now + HEARTBEAT_PAUSE
             self._renew_heartbeat()
         if now >= self._next_spare:
             self._keep_spare(now)
+
         if not self._state_sync.is_alive() and self._code is None:
             # Without it the agent could do nothing and look healthy. A restarted agent recovers the
             # workers.

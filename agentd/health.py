@@ -46,6 +46,7 @@ class MetricsCollector:
         for status, count in view.workers.items():
             workers.add_metric([status], count)
         yield workers
+
         for name, text, value in (
             ("failing_deployments", "Deployments in error", view.failing),
             (

@@ -177,15 +177,18 @@ def remove_unused(
         record = _read(path)
         if record is None or record.id in needed or path.stat().st_mtime >= before:
             continue
+
         if is_dry_run:
             if record.was_pulled:
                 removed.append(record.id)
             continue
+
         if record.was_pulled:
             if not _remove(record, BuildLog(cache / FOLDER / "removed.log")):
                 continue  # a container uses it, or a person has given it another name
             removed.append(record.id)
         path.unlink(missing_ok=True)
+
     return removed
 
 

@@ -110,6 +110,7 @@ class _Runner:
         user = "0" if is_podman else f"{os.getuid()}:{os.getgid()}"
         # Code without a network needs its packages all the same.
         network = "" if self.container.network == "none" else self.container.network
+
         return run_command(
             self.image.engine,
             self.image.id,

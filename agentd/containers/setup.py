@@ -89,6 +89,7 @@ def launcher(
                 f"--label={WORKER_LABEL}={identity.token}",
             ],
         )
+
         return WaitingContainer(command, folder)
 
     def launch(permits: int) -> ContainedExecutor:

@@ -71,6 +71,7 @@ def _files_below(top: Path) -> Iterator[Path]:
         folder, depth = pending.popleft()
         entries = _entries(folder, _MOST_IN_FOLDER if depth else _MOST_ENTRIES)
         remaining -= len(entries)
+
         yield Path(folder, ".env")  # also beyond the limit of entries
         for entry in entries:
             name = entry.name

@@ -67,6 +67,7 @@ def selected_variables(
         values |= _file_values(assignment, file.secret, key_file)
     values = {name: value for name, value in values.items() if is_selected(name)}
     secrets = list(values.values())
+
     for name, value in spec.env.items():
         if not is_selected(name):
             continue
@@ -75,6 +76,7 @@ def selected_variables(
         else:
             values[name] = secret_value(assignment, value.secret, key_file)
             secrets.append(values[name])
+
     return ExecutorVariables(values, tuple(secrets))
 
 

@@ -125,11 +125,13 @@ def assign(folder: Path, count: int, worker: str) -> AssignedGpus | None:
     offer = read_offer(folder)
     if len(offer.gpus) < count:
         return None
+
     with _try_lock(folder) as is_locked:
         uses = [use.gpu for _, use in _in_use(folder)]
         free = tuple(gpu for gpu in offer.gpus if not any(map(gpu.is_same, uses)))[:count]
         if not is_locked or len(free) < count:
             return None
+
         assigned = AssignedGpus(free, tuple(_uses(folder) / quote(gpu.id, safe="") for gpu in free))
         try:
             for gpu, file in zip(free, assigned.files, strict=True):

@@ -99,6 +99,7 @@ def detect() -> tuple[Gpu, ...]:
         timeout=TIMEOUT,
         check=False,
     )
+
     lines = [line.strip() for line in done.stdout.splitlines() if line.strip()]
     if lines[:1] == [_NONE]:
         return ()

@@ -32,6 +32,7 @@ def prepare(control: Control, network: str) -> str:
     """
     top = control.settings.paths.data / FOLDER
     link = top / _NAMES / network
+
     try:
         folder = top / control.store.flows.network(network).id
     except (NotFound, SchemaMismatch):
@@ -40,6 +41,7 @@ def prepare(control: Control, network: str) -> str:
         if not link.is_dir():
             raise
         return str(link.resolve())
+
     top.mkdir(mode=0o700, parents=True, exist_ok=True)
     if not folder.exists():
         _create(control, folder, link)

@@ -101,6 +101,7 @@ def spawn(command: Sequence[str], environment: Mapping[str, str], log: Path) -> 
     """
     log.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     output = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
+
     try:
         # Not `os.posix_spawn`: in portable builds of Python it cannot start a session.
         process = subprocess.Popen(
@@ -113,6 +114,7 @@ def spawn(command: Sequence[str], environment: Mapping[str, str], log: Path) -> 
         )
     finally:
         os.close(output)
+
     process.returncode = 0  # else `subprocess` would reap it, and `reap` would get no exit code
     prefer_for_killing(process.pid)
     return process.pid

@@ -149,6 +149,7 @@ def search(cache: Path, network: str = "") -> Search:
         for name in checkout_names(cache)
         if (manifest := _read(cache, name)) and network in ("", manifest.network)
     }
+
     for name, manifest in manifests.items():
         folder = cache / "checkouts" / name
         if manifest.is_known and (files := dict(_written(folder, manifest))):
@@ -158,6 +159,7 @@ def search(cache: Path, network: str = "") -> Search:
             )
             dated_copies.append((max(status.st_mtime for status in files.values()), copy))
     dated_copies.sort(key=lambda dated: dated[0], reverse=True)
+
     unchanged = {manifest.network for manifest in manifests.values()}
     unchanged -= {manifest.network for manifest in manifests.values() if not manifest.is_known}
     unchanged -= {copy.network for _, copy in dated_copies}

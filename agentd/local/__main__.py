@@ -60,6 +60,7 @@ def _run(local: LocalControl, run_request: LocalRunRequest, file: Path) -> Endin
     runners = list(load_runners(local.control, run_request))
     if run_request.capture:
         file.write_bytes(b"")  # the code is loaded: the time limit begins
+
     local_queue = LocalQueue(local, runners, run_request)
     try:
         local_queue.run()
@@ -71,6 +72,7 @@ def _run(local: LocalControl, run_request: LocalRunRequest, file: Path) -> Endin
     finally:
         for runner in runners:
             runner.stop()
+
     return local_queue.ending()
 
 

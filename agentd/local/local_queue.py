@@ -100,15 +100,18 @@ class LocalQueue:
         seconds = self._run_request.seconds
         self._end = debugger_clock.monotonic() + seconds if seconds else inf
         self.scheduler.declare_queues()
+
         for runner in runners:
             runner.end = self._end
             runner.recorded = RecordedContexts(self._run_request)
             runner.publish = self._publish_committed
+
             admission = Admission(self, self._clock)
             admission.assign(runner.assignment)
             self._held_lengths |= held_lengths(runner.assignment)
             admission.tasks = runner.tasks
             admission.cancellations = self._cancellations
+
             for queue, route in runner.triage.routes.items():
                 self._runners[queue] = runner
                 if route.socket.spec.has_partitions and not route.socket.paused:
@@ -136,11 +139,13 @@ class LocalQueue:
             self._read_cancellations()
             if self._work():
                 continue
+
             self.scheduler.run()
             schedules = self.scheduler.fire_schedules() if until < inf else inf
             # The scheduler may have ended a composition that kept a place.
             if self._has_messages() or (not self.is_paused and self._take_held()):
                 continue
+
             next_due = self.next_due
             due = min(next_due, self._clock.skipped + schedules)
             if due == inf or due > until:
@@ -149,6 +154,7 @@ class LocalQueue:
                 self._clock.skip(due - self._clock.skipped)
                 if self._clock.skipped < next_due:  # the other steps would find nothing yet
                     self.scheduler.fire_schedules()
+
         if self._clock.skipped < until < inf:
             self._clock.skip(until - self._clock.skipped)
             self.run(self._clock.skipped)
@@ -198,17 +204,20 @@ class LocalQueue:
             if self._ended:
                 self._commit(self._ended)
             return False
+
         # With `capture`, a function may end this process, so outcomes are recorded at once.
         most = 1 if self._run_request.capture else BATCH
         has_worked = is_interrupted = False
         while len(self._ended) < most and not is_interrupted and self._deliver():
             has_worked = True
             is_interrupted = self._delivery.is_interrupted()
+
         # Without a queued message, all calls that are due are held, so they can take turns.
         if is_interrupted or not (has_worked or self._ended):
             has_worked |= self._take_held()
         if is_interrupted or not self._has_messages():
             self._run_open_batches()
+
         if not self._ended:
             return has_worked
         self._commit(self._delivery.recorded_first(self._ended))
@@ -235,11 +244,13 @@ class LocalQueue:
         sockets = self._partitioned
         if not sockets:
             return False
+
         outlook = partitions.outlook(sockets)
         due_in = inf if outlook.due_in is None else outlook.due_in
         if not outlook.ready and due_in > 0:
             self._held_due_in = due_in if outlook.used else inf
             return False
+
         self._held_due_in = 0.0
         rooms = [([name], spec.batch.size if spec.batch else 1) for name, spec in sockets.items()]
         for held in partitions.take(sockets, _WORKER, rooms).calls:
@@ -258,16 +269,20 @@ class LocalQueue:
         """Do what a worker's committer does; return the calls that continue their admission."""
         record_tags(self._control, decisions.tags)
         record_keyed_tags(self._control, (call for call, _ in decisions.holds))
+
         self._ended += unrun_commits(decisions.skipped, decisions.refused, self._clock.now())
         self._ended += starmap(self._commit_of, decisions.ended)
         self._calls += len(decisions.ended)
         self._ended += delay_commits(decisions.early)
+
         for call in decisions.reads:
             self._runners[call.route.queue].values.add_fields(call)
         for call in decisions.fetches[:1]:
             self._runners[call.route.queue].values.prepare(call)
+
         for call, held in decisions.holds:
             self._hold(call, held)
+
         joined = [call for call, arrival in decisions.arrivals if self._join(call, arrival)]
         doubted = [call for call in joined if call.may_be_duplicate and not call.is_to_be_held]
         joined = [call for call in joined if all(call is not other for other in doubted)]

@@ -58,14 +58,17 @@ class ModuleSwitcher:
         """Switch to `context`; None is what this process was started with."""
         if self._context is context:
             return
+
         if self._context is not None:
             self._clear(self._context)
         self._context = context
+
         if context is None:
             sys.path[:] = self._path
             os.environ.clear()
             os.environ.update(self._environment)
             return
+
         sys.path[:] = [*context.sources, *context.packages, *self._path]
         sys.modules.update(self._shared.get(context.sources, context.modules))
         sys.argv[:] = [context.program]

@@ -88,6 +88,7 @@ class SharedPython(Python):
         name = call["task"]
         if name in self._tasks and not (self._tasks[name].declared or name in self._overrides):
             del self._tasks[name]
+
         self.errors.pop(call["id"], None)
         token = is_after_commit.set(False)  # the test may have sent this call from `on_commit`
         try:
@@ -214,10 +215,12 @@ def _private_modules(context: ProcessorContext) -> Iterator[None]:
         Path(folder, package).is_dir() or Path(folder, f"{package}.py").exists()
         for folder in context.sources
     )
+
     names = {name for name in sys.modules if is_in_files and name.partition(".")[0] == package}
     hidden = {n: sys.modules.pop(n) for n in names | (context.modules.keys() & sys.modules.keys())}
     common = set(sys.modules)
     sys.modules.update(context.modules)
+
     try:
         yield
     finally:

@@ -309,6 +309,7 @@ def pointer_of(canvas: Canvas, path: Path) -> Pointer:
     has_deadline = outer.has_deadline
     is_handler = False
     node = canvas.program
+
     for index in path:
         if _takes_failure(node, index):
             keep = True
@@ -316,6 +317,7 @@ def pointer_of(canvas: Canvas, path: Path) -> Pointer:
         has_deadline = has_deadline or isinstance(node, Deadline)
         is_handler = isinstance(node, Guard) and index == HANDLER
         node = _child(node, index)
+
     return Pointer(
         canvas.id,
         path,

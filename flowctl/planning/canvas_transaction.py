@@ -221,6 +221,7 @@ def _step_message(canvas: Canvas, move: Send, now: datetime) -> Outgoing:
     pointer = pointer_of(canvas, move.path)
     if pointer.is_handler:  # its failure is a dead letter, even if an outer part continues
         pointer = structs.replace(pointer, keep=False, is_caught=False)
+
     message = canvas.message(move.path[:-1]).child(
         node_id(canvas.id, move.path),
         move.value,
@@ -228,13 +229,16 @@ def _step_message(canvas: Canvas, move: Send, now: datetime) -> Outgoing:
         canvas=pointer.text(),
         sent_at=now,
     )
+
     if canvas.is_returned and queue == canvas.exit and is_last_step(canvas.program, move.path):
         first_round = canvas.first_round or canvas.id
         message = structs.replace(message, round=canvas.round + 1, parent=first_round)
+
     step = move.step
     if step.priority or pointer.is_handler:
         priority = step.priority or message.priority
         message = structs.replace(message, priority=priority, cleans_up=pointer.cleans_up)
+
     delay = (moment_of(step.delay, now) - now).total_seconds() if step.delay else 0.0
     return Outgoing(queue=queue, message=message, delay=max(0.0, delay))
 

@@ -51,6 +51,7 @@ def add_up(socket: SocketComparison, findings: Sequence[CallFinding]) -> SocketC
         for change in finding.changes
         if change.varies or change.kind in noise
     }
+
     findings = [_without_noise(finding, noise) for finding in findings]
     counts = Counter(finding.effect.value for finding in findings)
     return replace(
@@ -156,11 +157,13 @@ def _duration(findings: Sequence[CallFinding]) -> DurationChange | None:
     pairs = pairs[1:] or pairs
     if not any(before for before, _ in pairs):
         return None
+
     before, now = (fmean(column) for column in zip(*pairs, strict=True))
     is_significant = False
     if is_beside and len(pairs) >= FEWEST_TIMED:
         error = stdev(new - old for old, new in pairs) / sqrt(len(pairs))
         is_significant = abs(now - before) > max(3 * error, _LEAST_CHANGE * before, _LEAST_SECONDS)
+
     return DurationChange(
         before=before,
         now=now,

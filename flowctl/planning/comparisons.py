@@ -145,14 +145,17 @@ def observe(evidence: Evidence, attempt: Attempt, *, is_new: bool) -> None:
     attempt = _as_compared(attempt)
     if not is_judged(attempt):
         return
+
     is_first = attempt.attempt <= 1
     has_ended = attempt.status != CallStatus.RETRYING
     succeeded = not has_failed(attempt)
+
     if (socket := evidence.sockets.get(attempt.socket)) is None:
         socket = evidence.sockets[attempt.socket] = SocketEvidence(SideTotals(), SideTotals())
     if is_first:
         _count(socket, attempt, is_new)
     _follow(evidence, attempt, is_new)
+
     # `is_first` is the start value of the checksum: a run counts once more for its retries.
     if not (is_first or has_ended) or _is_repeated(socket, crc32(attempt.run.encode(), is_first)):
         return
@@ -161,6 +164,7 @@ def observe(evidence: Evidence, attempt: Attempt, *, is_new: bool) -> None:
         side.runs += 1
         side.failed_runs += not succeeded
         _compare(socket, FIRST_ATTEMPTS, succeeded, is_new)
+
     if has_ended:
         _compare(socket, OUTCOMES, succeeded, is_new)
     if succeeded:
@@ -190,6 +194,7 @@ def _follow(evidence: Evidence, attempt: Attempt, is_new: bool) -> None:
     # A first call that has sent nothing is its whole run.
     has_more = attempt.outputs or attempt.links or attempt.is_step
     is_alone = attempt.call == attempt.run and not has_more
+
     if (run := evidence.open_runs.get(attempt.run)) is None:
         is_sent_again = is_alone and crc32(attempt.run.encode(), 1) in socket.runs
         if is_sent_again or not _is_followed(evidence, attempt.run):
@@ -197,15 +202,18 @@ def _follow(evidence: Evidence, attempt: Attempt, is_new: bool) -> None:
         run = OpenRun(is_new, evidence.new_runs, attempt.finished / 1e6)
         evidence.open_runs[attempt.run] = run
         evidence.new_runs += is_new
+
     calls = run.sockets.setdefault(attempt.socket, RunCalls())
     calls.has_failed_attempt |= has_failed(attempt)
     calls.has_failed_call |= attempt.status == CallStatus.FAILED
     if attempt.status == CallStatus.FINISHED and _is_warm(socket, attempt):
         calls.timed += 1
         calls.seconds += attempt.duration
+
     run.has_ended = is_alone and attempt.status != CallStatus.RETRYING and not attempt.is_poll
     if run.has_ended and len(evidence.open_runs) == 1:
         _compare_run(evidence, evidence.open_runs.pop(attempt.run))
+
     while len(evidence.open_runs) > _MOST_OPEN:
         evidence.one_in *= 2
         runs = evidence.open_runs.items()

@@ -90,6 +90,7 @@ class FreeCapacity:
             if agent.resources.is_memory_exceeded and agent.status is AgentStatus.RUNNING
         ]
         """Agents that accept no work, because their executors use more than they offer."""
+
         self.left = {name: Amounts.from_agent(agent) for name, agent in self.agents.items()}
         """What deployments, also retired ones, leave of the offer of each agent."""
         needs = needs or {}
@@ -98,6 +99,7 @@ class FreeCapacity:
                 key = deployment.network, deployment.processor
                 slots = executors_for(deployment.concurrency, sharing.get(key, 1))
                 self.left[deployment.agent].take(needs.get(key, NOTHING), slots)
+
         self._queues: dict[tuple[bool, Constraint, Reservation], _AgentQueue] = {}
         self._popped: tuple[_AgentQueue | None, Iterable[str]] = None, ()
         self._candidates: dict[Constraint, list[Agent]] = {}

@@ -73,16 +73,19 @@ def health(
         if deployment.requested_status is not Desired.REMOVED
     ]
     active = _without_arrivals(processor, active)
+
     deployed = {
         deployment.name: deployment.concurrency
         for deployment in active
         if deployment.status is not DeploymentStatus.LOST
     }
+
     running = sum(
         ready_concurrency(worker.executors, processor.spec, deployed[worker.deployment])
         for worker in workers
         if worker.deployment in deployed and worker.status in _WORKING
     )
+
     status, error = _judge(processor, active, deployments, lack)
     return Health(
         status=status,
@@ -176,14 +179,17 @@ def progress(processor: Processor) -> Progress:
         return Progress(True, f"{name} is network {spec.network}")
     if not spec.enabled or processor.requested_status is not Desired.RUNNING:
         return _progress_to_rest(processor)
+
     running = processor.running_concurrency
     deployed = processor.deployed_concurrency
     if spec.scale is None and spec.concurrency == 0:
         return Progress(running == 0, f"{name} has no running executors")
     desired = spec.scale.min if spec.scale else spec.concurrency
+
     # Paused workers count as running until each deployment accepts calls again.
     serves = min(running, deployed) >= desired and processor.status is not ProcessorStatus.STARTING
     exact = spec.scale is not None or running == deployed == spec.concurrency
+
     # A recorded shortage may be out of date if the desired concurrency was reduced.
     is_current = processor.status is ProcessorStatus.ERROR or deployed < desired
     error = f": {processor.error.splitlines()[0]}" if processor.error and is_current else ""

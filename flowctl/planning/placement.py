@@ -99,6 +99,7 @@ class _Draft:
             (processor.network, processor.name): processor.spec.calls_per_executor
             for processor in fleet.processors
         }
+
         self._capacity = FreeCapacity(
             fleet.agents, fleet.deployments, self._needs, self._calls_per_executor
         )
@@ -108,10 +109,12 @@ class _Draft:
             for name, agent in self._capacity.agents.items()
             if not (is_gone(agent) or is_draining(agent) or self._capacity.left[name].is_exceeded())
         }
+
         self._busy = {(w.network, w.deployment): w.busy for w in fleet.workers if w.busy}
         self._ready = {(w.network, w.deployment): w.executors for w in fleet.workers}
         self._exceeded: dict[str, Amounts] = {}
         """What is left of the offer of agents whose pinned deployments exceed it."""
+
         self._names = {(deployment.network, deployment.name) for deployment in fleet.deployments}
         self._unused_names: dict[Key, Iterator[str]] = {}
         self._creates: list[Create] = []
@@ -120,6 +123,7 @@ class _Draft:
         self._deployments: dict[Key, list[Deployment]] = defaultdict(list)
         self._retiring_calls: dict[Key, int] = defaultdict(int)
         """The calls of each processor that its retired deployments still run."""
+
         for deployment in sorted(fleet.deployments, key=_key_of):
             if deployment.requested_status is not Desired.REMOVED:
                 self._deployments[deployment.network, deployment.processor].append(deployment)
@@ -159,11 +163,13 @@ class _Draft:
             surplus -= self._cut_unready(processor, surplus)
         if surplus <= 0:
             return
+
         deployments = [
             deployment for deployment in self._unpinned(processor) if self._planned(deployment)
         ]
         packs = self._strategy(processor) == "efficient"
         deployments.sort(key=lambda deployment: self._removal_rank(deployment, packs=packs))
+
         busy = {
             deployment.name: self._busy.get(_key_of(deployment), 0) for deployment in deployments
         }
@@ -238,18 +244,22 @@ class _Draft:
         key = (processor.network, processor.name)
         spec = processor.spec
         deployed = 0
+
         # Calls of retired deployments count until they end, or too many would run at once.
         missing = target_concurrency(processor) - self._retiring_calls.get(key, 0)
         if key in self._deployments:
             deployed = self._deployed_concurrency(processor)
             missing = self._fill_executors(processor, missing - deployed)
+
         missing_executors = spec.executors_for(missing)
         reason = ""
         placed = self._place(processor, missing_executors) if missing > 0 else {}
         if placed:
             missing -= self._add(processor, placed, missing)
+
         if missing <= 0 and not (reason := self._why_exceeded(processor)):
             return None
+
         if missing > 0 and placed is not None:
             placed_executors = missing_executors - spec.executors_for(missing)
             reason = self._why_declined(
@@ -262,6 +272,7 @@ class _Draft:
                 more=deployed > 0,
                 holders=self._holders.describe(processor),
             )
+
         return Unplaced(
             network=processor.network,
             processor=processor.name,

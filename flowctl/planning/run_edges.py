@@ -72,6 +72,7 @@ def count(
     edges = RunEdges()
     children = defaultdict[str, list[Call]](list)
     outermost = []
+
     for call in calls:
         if pattern := _pattern_of(call, by_id):
             children[pattern].append(call)
@@ -80,9 +81,11 @@ def count(
         sender = by_id.get(call.parent)
         if sender and has_socket(sender.socket) and not (call.plug or call.replays):
             edges.sends[sender.socket, call.socket] += sender.socket not in declared
+
     ends = defaultdict[str, list[_Ends]](list)
     for step in queued:
         ends[step.parent].append(_Ends({step.socket: 1}, {}))
+
     from_outside = [(call, "") for call in outermost if call.socket not in declared]
     for call, _ in from_outside:  # it grows; a loop may be too deep for recursion
         if call.socket not in declared:
@@ -90,6 +93,7 @@ def count(
     for call, pattern in reversed(from_outside):
         stages = _stages(call, patterns.get(call.id, call.socket), ends.pop(call.id, []))
         ends[pattern].append(_connect(call, stages, edges))
+
     _bypass_chord_calls(edges.sends, calls, known)
     return RunEdges(+edges.sends, edges.catches)
 

@@ -146,6 +146,7 @@ def outcome(
         unrun.message, priority=unrun.message.priority or destination.priority
     )
     unrun = structs.replace(unrun, message=message)
+
     tickets = _tickets(unrun, joined)
     is_absence = message.content_type == ABSENT and not joined
     whole = _joined_input(destination, joined) if joined else message
@@ -153,11 +154,13 @@ def outcome(
     failure = failure_document(
         SKIPPED if is_absence else unrun.failure, message, destination.socket, "", given
     )
+
     has_failed = failure.type in (*BROKER_REASONS, JOIN_TIMEOUT, LOST_START.type)
     status = CallStatus.FAILED if has_failed else CallStatus.CANCELLED
     call = structs.replace(_call(destination, message, status), failure=failure, finished_at=at)
     after = _aftermath(unrun, tickets, call, given, is_absence=is_absence)
     call = structs.replace(call, outputs=after.outputs)
+
     # An absence for this same queue is stored directly: it could expire there as the message did.
     arrivals = (_arrival(destination, sent) for sent in after.outgoing)
     arrival = next(filter(None, arrivals), None)
@@ -168,6 +171,7 @@ def outcome(
         after.is_awaited or not _is_reported(destination, given, failure)
     ):
         sent.append(_dead_letter(destination, message, failure))
+
     failure_events = [_failure_event(call, failure, at)] if has_failed else []
     is_gathered = any(collector.queue == destination.queue for collector in tickets.awaiting())
     # A single value of a gather or join is not the input of the function.
@@ -180,6 +184,7 @@ def outcome(
         given=keep(given) if joined or is_whole else StoredInput(),
         pointer=message.canvas,
     )
+
     if destination.track is Track.NONE:
         finished.omit_payloads()
     return finished, arrival

@@ -158,6 +158,7 @@ def _faults(evidence: Evidence, running: Sequence[RunningCall], now: float) -> I
         for measure in MEASURES:
             if (test := socket.comparisons.get(measure)) and _log_odds(test.worse) >= limit:
                 yield f"{name} {_difference(measure, socket.old, socket.new)}"
+
         is_busy = now - socket.last_end / 1e6 < QUIET or any(
             call.socket == name for call in running
         )
@@ -165,6 +166,7 @@ def _faults(evidence: Evidence, running: Sequence[RunningCall], now: float) -> I
         for measure, odds in zip((FIRST_ATTEMPTS, RUN_ATTEMPTS), totals, strict=True):
             if not is_busy and odds >= limit and _are_totals_complete(evidence, measure):
                 yield f"{name} {_difference(measure, socket.old, socket.new)}"
+
     for call in _overdue(evidence, running, *HUNG):
         # In an outage, calls of the old version are blocked as well.
         peers = (other for other in running if other.socket == call.socket and not other.is_new)
@@ -238,6 +240,7 @@ def _doubt(evidence: Evidence, processor: str, new_sockets: Sequence[str], now: 
     first = min(
         (socket.first_start for socket in sockets.values() if socket.first_start), default=0
     )
+
     if not first:
         return f"no call has ended on the new version of {processor}"
     if progress(evidence, processor) < 1:
@@ -248,6 +251,7 @@ def _doubt(evidence: Evidence, processor: str, new_sockets: Sequence[str], now: 
         ):
             return f"most calls of the new version of {processor} fail"
         return _open_runs(evidence) or f"too few runs of {processor} to compare the versions"
+
     if doubt := _suspicion(sockets):
         return doubt
     if now - first / 1e6 < SHORTEST:

@@ -240,19 +240,23 @@ class InputFields:
         name = path_text(path, any_index=True)
         occurrences = self._fields[path]
         about = CallCondition("input", name, "=")
+
         scalars = [pair for pair in occurrences if isinstance(pair[0], str | int | float)]
         yield from _value_families(about, scalars, failed)
         texts = [pair for pair in occurrences if type(pair[0]) is str]
         domains = [(match[1].lower(), n) for text, n in texts if (match := _DOMAIN.match(text))]
         yield from _value_families(replace(about, test="domain ="), domains, failed)
         yield from self._form_families(about, path)
+
         if _IDENTIFIER.search(name):  # their order and their length only repeat the time
             return
         numbers = [pair for pair in occurrences if type(pair[0]) in (int, float)]
         numbers += [(float(text), call) for text, call in texts if _NUMBER.fullmatch(text)]
         yield from _threshold_families(replace(about, test=""), numbers)
+
         dates = [(match[0], call) for text, call in texts if (match := _DATE.match(text))]
         yield from _threshold_families(replace(about, test="date "), dates)
+
         lengths = [
             (size, call) for value, call in occurrences if (size := _length_of(value)) is not None
         ]

@@ -50,9 +50,11 @@ def compare(
     bad, resent = _without_resent(all_bad, good)
     calls = [*bad, *good]
     bad_set = (1 << len(bad)) - 1
+
     fields = InputFields(candidates.decoded_inputs([c.input for c in calls]) if has_inputs else [])
     families = [*fields.families(bad_set), *candidates.circumstances(calls, bad_set)]
     selections = [*CauseSearch(families, bad_set, [call.run_id for call in calls]).causes(error)]
+
     if not selections and has_inputs and resent and (same := _same_input(all_bad, resent)):
         # The resent input is the cause, so its repeats count again. From here on, bit n is
         # `all_bad[n]`; `calls` is used only for notes, which need no order.
@@ -60,6 +62,7 @@ def compare(
         bad = all_bad
         bad_set = (1 << len(all_bad)) - 1
         resent = None
+
     sides = _side(failed, bad), _side(successful, good)
     causes = tuple(_cause(selection, bad_set, *sides) for selection in selections)
     # The failed calls that meet the first cause; the example is one of them.
@@ -72,6 +75,7 @@ def compare(
     summary = (
         causes[0].sentence if causes else _no_cause(len(bad), len(good), has_inputs=has_inputs)
     )
+
     return CauseReport(summary, causes, *sides, tuple(notes), _smallest(typical) or _smallest(bad))
 
 

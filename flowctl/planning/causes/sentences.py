@@ -77,11 +77,13 @@ def _phrase(condition: CallCondition) -> tuple[str, str]:
         return "ran", f"{'on host' if condition.subject == 'host' else 'with version'} {names}"
     if test == "same":
         return "have", f"the same input {value}".rstrip()
+
     name = "input" if condition.field == "." else one_line(condition.field, 100)
     name = f"input{name}" if name.startswith("[") else name
     if " " in test:
         part, test = test.split()
         name = f"{'len' if part == 'length' else part}({name})"
+
     if test in ("missing", "present"):
         return "have", f"{'no' if test == 'missing' else 'a field'} {name}"
     if test == "is":

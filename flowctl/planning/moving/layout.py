@@ -30,12 +30,14 @@ class Layout:
         }
         self.agents = {agent.name: agent for agent in fleet.agents}
         self.strategies = {network: name.lower() for network, name in fleet.strategies.items()}
+
         self.active: dict[Key, list[Deployment]] = defaultdict(list)
         """The deployments of each processor that are not retired."""
         self.on_agent: dict[str, list[Deployment]] = defaultdict(list)
         """The same by agent."""
         self.ending: set[Key] = set()
         """The processors with a retired deployment that may still run calls."""
+
         for deployment in fleet.deployments:
             key = owner_of(deployment)
             if deployment.requested_status is Desired.REMOVED:

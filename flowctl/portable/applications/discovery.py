@@ -52,13 +52,16 @@ def main(
     added = [path for path in map(os.path.abspath, named) if path in sys.path]
     installed = [*sys.path]
     environ = dict(os.environ)
+
     sys.path[:0] = [os.getcwd(), *filter(os.path.isdir, [os.path.abspath("src")])]
     sys.argv[:] = [target]
+
     variables, opened, imported = _watch_variables(), _watch_files(), _watch_imports()
     report: dict[str, Any] = {"python": "{}.{}".format(*sys.version_info)}
     report["import_warnings"] = _watch_warnings()
     timer = ExitStack()
     timer.enter_context(alarm(TIME_LIMIT, TIME_LIMIT, _time_out))
+
     try:
         if find_spec(framework) is None:
             report["missing"] = framework
@@ -77,12 +80,14 @@ def main(
     except BaseException as error:
         report.update(_failure(error))
     timer.close()
+
     report["modules"] = [os.path.realpath(file) for file in _module_files().values()]
     report["opened"] = _opened_files(opened)
     report.update(variables=sorted(variables), environ=dict(os.environ))
     _add_loaded_network(report.get("description", {}), environ)
     report["packages"] = [path for path in added if os.path.isdir(path)]
     report.update(interpreter=sys.executable, memory=peak_memory())
+
     with open(report_file, "w", encoding="utf-8", errors="replace") as stream:
         json.dump(report, stream, ensure_ascii=False)
     os._exit(0)  # modules may have started threads

@@ -37,6 +37,7 @@ def describe(target: str) -> dict[str, Any]:
     application = application_of(target)
     if problem := overriding_url(app):
         raise LookupError(problem)
+
     conf = app.conf
     warnings: list[str] = []
     tasks = [task for _, task in sorted(app.tasks.items()) if not _is_built_in(task)]
@@ -45,15 +46,18 @@ def describe(target: str) -> dict[str, Any]:
             f"{application} has no tasks: name their modules in `include` or `imports`, "
             "or call autodiscover_tasks()"
         )
+
     routed = {task: _queue(app, task, warnings) for task in tasks}
     declared = [name for name in app.amqp.queues if not name.startswith(_BROADCAST)]
     code = scan_code(task.__module__ for task in tasks)
     queues = [conf.task_default_queue, *routed.values(), *declared, *django_queues(), *code.queues]
+
     layout = Layout(conf, loaded.commands, queues)
     warnings += _add_tasks(layout, routed)
     entries: list[dict[str, Any]] = []
     warnings = [*_schedules_and_differences(loaded, tasks, code, layout, entries), *warnings]
     warnings += layout.remarks([*routed.values(), *code.queues])
+
     return {
         **_network(app, target),
         "default": name_of(conf.task_default_queue),
@@ -180,6 +184,7 @@ def _queue(app: Any, task: Any, warnings: list[str], entry: Any = None) -> str:
             f"in the default queue, and runs in {OTHER_TASKS} of any other"
         )
         return str(app.conf.task_default_queue)
+
     exchange = getattr(route.get("exchange"), "name", route.get("exchange"))
     key = route.get("routing_key")
     bound = (
@@ -188,6 +193,7 @@ def _queue(app: Any, task: Any, warnings: list[str], entry: Any = None) -> str:
         for binding in (queue, *queue.bindings)
         if binding.exchange and (binding.exchange.name, binding.routing_key) == (exchange, key)
     )
+
     queue = next(bound, route.get("queue") or app.conf.task_default_queue)
     name = str(getattr(queue, "name", queue))
     return str(app.conf.task_default_queue) if name.startswith(_BROADCAST) else name

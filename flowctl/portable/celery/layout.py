@@ -99,12 +99,14 @@ class Layout:
             for queue in self.queues
             if sum(queue in worker.queues for worker in self._workers) > 1
         ]
+
         excluded = list(filter(self._is_excluded, self.queues))
         if excluded:
             remarks.append(
                 f"no worker takes {', '.join(excluded)} (-X), so tasks wait there: "
                 "to run them, give --celery the command line of their worker too"
             )
+
         left = [
             queue for queue in self.queues if not (self._worker_for(queue) or queue in excluded)
         ]
@@ -114,6 +116,7 @@ class Layout:
                 "queue: add the queue to -Q, or to -X to let its tasks wait"
             )
             remarks.append(text if any(queue in routed for queue in left) else Harmless(text))
+
         return remarks
 
 

@@ -124,6 +124,7 @@ def task_message(
     for name in _IDS:
         if not isinstance(headers.get(name), _TEXT):  # such as a `uuid.UUID`
             headers[name] = str(headers[name])
+
     entry = pack_headers(headers)
     number = properties["priority"]
     delivery = {**properties["delivery_info"], "priority": number}
@@ -132,12 +133,15 @@ def task_message(
         entry["reply_to"] = str(reply_to)
     if given := _further_properties(properties, headers):
         entry["properties"] = given
+
     for name in entry.keys() & {"headers", "stamps"}:
         entry[name] = json.loads(tagged.dumps(entry[name]))
+
     priority = priority_in(app, number)
     eta = time_of(headers["eta"], app) if headers.get("eta") else None
     if stand_in := stand_in_of(message, app):
         entry[STAND_IN] = stand_in
+
     value = _input(message, entry, parameters)
     return TaskMessage(headers["task"], headers["id"], queue, value, priority, eta)
 

@@ -36,6 +36,7 @@ def add_schedules(app: Any, sockets_of: SocketsOf, add_entry: AddEntry) -> list[
         socket = _beat_socket(beat.interval(app, beat.SCHEDULER_EVERY), None)
         sockets_of(beat.PROCESSOR)[beat.SOCKET] = {**socket, "timeout": beat.SCHEDULER_TIMEOUT}
         return []
+
     entries = beat.entries(app)
     reasons: dict[str, list[str]] = {}
     for name, entry in entries.items():
@@ -43,10 +44,12 @@ def add_schedules(app: Any, sockets_of: SocketsOf, add_entry: AddEntry) -> list[
             reasons.setdefault(reason, []).append(name)
         else:
             add_entry(entry, _keys_of(app, entry))
+
     names = sorted(name for entry_names in reasons.values() for name in entry_names)
     every = beat.check_interval(app, [entries[name] for name in names])
     if names:
         sockets_of(beat.PROCESSOR)[beat.SOCKET] = _beat_socket(every, names)
+
     return [
         Harmless(
             f"beat_schedule {first_names(entry_names)} ({reason}): "
@@ -100,17 +103,20 @@ def _keys_of(app: Any, entry: Any) -> dict[str, Any]:
     with suppress(Exception):  # discovery reports a router that fails
         options = app.amqp.router.route(options, task.name, args, entry.kwargs, task)
     options["ignore_result"] = task.ignore_result  # the request overrides the task's option
+
     details = {
         "task": task.name,
         BEAT_ENTRY: entry.name,
         **{k: options[k] for k in ("expires", "headers", "ignore_result") if options.get(k)},
     }
+
     keys = {
         **(times_of(entry.schedule) or {}),
         "payload": json.loads(
             json.dumps(pack_arguments(args, entry.kwargs, parameters_of(task), details))
         ),
     }
+
     if "cron" in keys and app.conf.beat_cron_starting_deadline is not None:
         keys["catchup"] = "skip"
     if priority := priority_in(app, options.get("priority")):

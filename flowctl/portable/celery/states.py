@@ -163,12 +163,14 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
         """
         if record.state == FORGOTTEN:
             return None
+
         stored = self.value(record.body, record.content_type) if record.state else {}
         if stored.pop(STORED_AT, 0) * 1e6 > record.finished_at:
             record = record._replace(result_type="", error="")
         if call_id := stored.pop(RESULT_OF, None):
             for other in self.read([call_id]):
                 stored["result"] = self.value(other.result, other.result_type)
+
         if record.result_type and record.result != NO_RESULT.decode():
             details = stored if record.state == DETAILS else {}
             state = states.SUCCESS
@@ -182,6 +184,7 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
             return None
         else:
             return self.meta_from_decoded(stored) if stored else None
+
         done = datetime.fromtimestamp(record.finished_at / 1e6, timezone.utc).isoformat()
         meta = {"traceback": None, "children": [], **details}
         return {**meta, "status": state, "result": result, "date_done": done}

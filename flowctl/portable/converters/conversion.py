@@ -81,6 +81,7 @@ class _Compiler:
         """Return the converter of a type; `variables` has those of its type variables."""
         origin = typing.get_origin(hint) or hint
         parts = typing.get_args(hint)
+
         if isinstance(hint, typing.TypeVar):
             return variables.get(hint) or self.compile(hint.__bound__ or Any, {})
         if isinstance(hint, typing.ForwardRef):  # left by the evaluation of a recursive alias
@@ -95,9 +96,11 @@ class _Compiler:
             return self._known.setdefault((repr(parts), parts), _literal(parts))
         if origin in (abc.Callable, typing.IO) or getattr(origin, "__name__", "") == "ndarray":
             parts = ()  # a function is refused by its name
+
         is_open = origin is tuple and parts[-1:] == (...,)
         compiled = [self.compile(part, variables) for part in (parts[:1] if is_open else parts)]
         key = (origin, is_open, *compiled)
+
         if key not in self._known:
             # A type that contains itself finds this stand-in while it is compiled.
             compiled_later: list[Converter] = []

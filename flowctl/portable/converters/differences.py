@@ -76,6 +76,7 @@ def differences(sent: Any, arrived: Any, path: str = "", field: Any = None) -> I
     """
     if sent is arrived or (is_equal(sent, arrived) and not _may_ignore_fields(sent)):
         return
+
     sent, arrived = _paired(sent, arrived)
     sent_parts = _parts(sent)
     arrived_parts = _parts(arrived)
@@ -89,8 +90,10 @@ def differences(sent: Any, arrived: Any, path: str = "", field: Any = None) -> I
     ):
         yield Difference(path, sent, arrived, field)
         return
+
     if type(sent) is not type(arrived) and field_names(type(arrived)):
         yield Difference(path, sent, arrived, field)
+
     fields = model_fields(type(sent))
     for step, part in sent_parts.items():
         name = step[1:]

@@ -165,6 +165,7 @@ def _check(difference: Difference, *, is_stable: bool) -> None:
     path, sent, arrived, field, *_ = difference
     if isinstance(sent, float) and not math.isfinite(sent):
         raise expected("a finite number", sent).inside(path)
+
     cls = type(arrived)
     if type(sent) is not cls and isinstance(sent, cls) and field_names(cls):
         try:
@@ -172,11 +173,13 @@ def _check(difference: Difference, *, is_stable: bool) -> None:
         except Mismatch as error:
             raise error.inside(path) from None
         return
+
     if _has_two_names(field) and not is_stable:
         reason = "the model writes it under a name that it does not read"
         raise Mismatch(
             f"would arrive as its default, because {reason}; give it one `alias` for both", path
         )
+
     change = f"{reprlib.repr(sent)} would arrive as {reprlib.repr(arrived)}"
     if not is_stable:
         raise Mismatch(
@@ -205,6 +208,7 @@ def _warn(name: str, difference: Difference) -> None:
     place = name + re.sub(r"\[.*?\]", "[...]", difference.path)  # one warning for all items
     sent_type = type(difference.sent).__name__
     arrived_type = type(difference.arrived).__name__
+
     if isinstance(difference.sent, datetime) and is_equal(difference.sent, difference.arrived):
         warn_sender(f"{place}: {lost_of_time(difference.sent)}")
     elif difference.is_in_table:

@@ -49,13 +49,16 @@ def record(cls: Any, compile_field: _CompileField) -> Converter:
         return _Record(
             cls, [field.name for field in init_fields], required, compile_field
         ).converter()
+
     if hasattr(cls, "_field_defaults"):  # a named tuple
         required = [name for name in cls._fields if name not in cls._field_defaults]
         return _Record(cls, cls._fields, required, compile_field).converter()
+
     if hasattr(cls, "__total__"):  # a typed dict
         return _Record(
             cls, list(cls.__annotations__), _required_keys(cls), compile_field
         ).converter()
+
     raise Mismatch(
         f"{getattr(cls, '__name__', cls)} cannot be sent as JSON; use a dataclass, "
         "a model of pydantic or msgspec, or send an ID or a path instead"

@@ -42,22 +42,26 @@ class TaskBackend(BaseTaskBackend):  # type: ignore[misc]
         entry = {"task": task.module_path, **entry, "enqueued_at": timezone.now().isoformat()}
         if task.run_after is not None:
             entry["run_after"] = task.run_after.isoformat()
+
         names = [
             parameter.name
             for parameter in parameters_of(task)
             if parameter.kind <= parameter.POSITIONAL_OR_KEYWORD
         ]
         value = pack_arguments(normalize_json(args), normalize_json(kwargs), names, entry, DJANGO)
+
         try:
             result = result_of("", TaskState(input=value), {})
         except UnknownTask as error:
             raise ValueError(f"executors could not import this task: {error}") from None
+
         priority = ""
         if task.priority != 0:
             priority = "high" if task.priority > 0 else "low"
         message = Enqueued(
             task.queue_name, task.module_path, value, task.run_after, priority, self._network
         )
+
         update(result, task=task, id=sending.dispatcher().django_tasks().enqueue(message))
         signals.task_enqueued.send(type(self), task_result=result)
         return result

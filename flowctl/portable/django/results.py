@@ -69,11 +69,13 @@ def result_of(call_id: str, state: TaskState, form: dict[str, Any]) -> Any:
             value, form, [parameter.name for parameter in parameters_of(find_task(state.task))]
         )
     args, kwargs, entry = unpack_arguments(value, DJANGO)
+
     task = find_task(entry.get("task") or state.task)
     options = {name: entry[name] for name in OPTIONS if name in entry}
     options["run_after"] = _time(entry.get("run_after"))
     if any(getattr(task, name) != option for name, option in options.items()):
         task = replace(task, **options)
+
     attempts = [Attempt(*fields) for fields in state.attempts]
     started_at = _time(state.started_at)
     result = base.TaskResult(

@@ -177,12 +177,15 @@ def _encode(values: Any) -> tuple[Any, _Note]:
             pa.array(codes, mask=codes < 0), categories, ordered=bool(dtype.ordered)
         )
         return array, {"categories": note}
+
     if pd.api.types.is_object_dtype(dtype):
         return _encode_objects(values.to_numpy())
+
     is_arrow = isinstance(dtype, getattr(pd, "ArrowDtype", ()))
     name = f"string[{dtype.storage}]" if str(dtype) == "string" else str(dtype)
     array = pa.array(values, from_pandas=True)
     note = {"dtype": "arrow" if is_arrow else name}
+
     arrived = _decode(pa.chunked_array([_whole(array[:1])]), note).dtype
     if arrived != dtype:
         raise ValueError(f"{dtype} would arrive as {arrived}")

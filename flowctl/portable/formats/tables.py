@@ -188,10 +188,12 @@ def _best(lines: Callable[[], Iterator[str]], name: str, marks: Iterable[str]) -
             # The lowest rank wins: any separator before `|`, then even rows, then the earliest
             # header.
             ranked.append(((mark == "|", is_ragged, table.line), table))
+
     if not ranked:
         if errors:  # the separator that was read furthest is the likeliest
             raise max(errors, key=lambda error: error.line)
         return None
+
     top = min(rank for rank, _ in ranked)
     best = [table for rank, table in ranked if rank == top]
     if len(best) > 1:
@@ -266,15 +268,18 @@ def _title(records: Sequence[_TableRecord], name: str) -> int:
     above = list(itertools.takewhile(lambda record: _width(record.cells) == 1, records))
     if not above or len(above) == len(records):
         return 0
+
     header, *body = records[len(above) :]
     names = [cell for cell in header.cells if cell]
     if len(set(names)) < 2 or _NUMBER.fullmatch(names[0]):
         return 0
+
     is_table = bool(body) and all(len(record.cells) > 1 for record in body)
     is_caption = bool(_CAPTION.search(above[0].cells[0]))
     is_evident = is_table and (is_caption or _has_numeric_column(header, body))
     if len(above) > max(len(body), 1) and not is_evident:
         return 0
+
     # Spreadsheets fill up the row of a title with separators, but also a header with unnamed
     # columns.
     is_filled = len(above[0].cells) > 1
@@ -282,6 +287,7 @@ def _title(records: Sequence[_TableRecord], name: str) -> int:
         return len(above)
     if not is_table and not is_filled:
         return 0
+
     if not is_evident or any(map(_NUMBER.fullmatch, names)):
         remedy = "name each column in the header" if is_filled else _QUOTING
         raise Malformed(

@@ -101,12 +101,14 @@ def _write_path(path: Path, file: IO[bytes]) -> _Facts:
             "which read it only "
             "when all calls are sent; write each value to its own file"
         )
+
     if not isinstance(path, FileCopy) and not is_file_of_call(path):
         warn_sender(
             "a Path that no annotation describes sends a copy of its file, and changes to the copy "
             "are lost. Write flowctl.FileCopy(path) for a copy, or str(path) for the name; a task "
             "can also be annotated with FileCopy or Path"
         )
+
     with path.open("rb") as content:
         shutil.copyfileobj(content, file, _BLOCK)
     return {"name": path.name}
@@ -126,6 +128,7 @@ def _read_path(source: Source, facts: _Facts, new_folder: Callable[[], str]) -> 
 def _write_open(value: Any, file: IO[bytes]) -> _Facts:
     if value.closed:
         raise ValueError("the file is closed; return it while it is open, or return its Path")
+
     is_text = isinstance(value.read(0), str)
     position = _position(value)
     is_empty = True
@@ -136,12 +139,14 @@ def _write_open(value: Any, file: IO[bytes]) -> _Facts:
     finally:
         if not (_return_to(value, position) or is_empty):
             _used_up.add(value)
+
     if is_empty and value in _used_up:
         raise ValueError(
             "an earlier call has got the content of this file, "
             "which cannot return to its position; "
             "read it once, and send the text or the bytes"
         )
+
     name = getattr(value, "name", None)
     return {"text": is_text, **({"name": os.path.basename(name)} if type(name) is str else {})}
 

@@ -61,12 +61,14 @@ def request(
     """
     if type(timeout) not in (int, float) or not timeout > 0:
         raise ValueError(f"invalid timeout {timeout!r}: expected a positive number of seconds")
+
     name = f"{method} {name or address(url)}"
     repeatable = repeatable or method in IDEMPOTENT
     deadline = time.monotonic() + timeout
     sent = dict(headers or {})
     # Whether a server has processed the request, and answered with 303.
     has_run = False
+
     for _ in range(_REDIRECTS + 1):
         try:
             response = exchange(method, url, sent, body, max(deadline - time.monotonic(), 0.001))
@@ -75,17 +77,20 @@ def request(
             raise _no_response(name, error, is_safe) from None
         except ValueError as error:
             raise ValueError(f"{name}: {error}") from None
+
         if 200 <= response.status < 300 or (follow and response.status == 304):
             return response
         if not (follow and _is_redirect(response, method)):
             is_safe = repeatable or (response.status in _NOT_PROCESSED and not has_run)
             raise _refusal(name, response, is_safe)
+
         if response.status == 303 and method != "HEAD":  # processed; the result is elsewhere
             method = "GET"
             body = None
             has_run = True
             sent = {k: v for k, v in sent.items() if not k.lower().startswith("content-")}
         url, sent, name = _redirect(url, response, sent, name)
+
     raise ValueError(f"{name}: more than {_REDIRECTS} redirects")
 
 

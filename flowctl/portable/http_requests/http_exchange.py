@@ -114,6 +114,7 @@ def _route(
     target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
     target = quote(target, safe="%/:=&?~+!$,;'@()*[]")
     headers = _login("Authorization", parts)
+
     host = str(parts.hostname).encode("idna").decode()
     port = parts.port or _PORTS[parts.scheme]
     proxy = getproxies().get(parts.scheme, "")
@@ -121,11 +122,13 @@ def _route(
     if proxy and not proxy_bypass(f"{host}:{port}"):
         via = split(proxy if "://" in proxy else f"http://{proxy}")
     peer = (str(via.hostname), via.port or _PORTS[via.scheme]) if via else (host, port)
+
     if parts.scheme == "https":
         secure = http.client.HTTPSConnection(*peer, timeout=timeout, context=tls)
         if via:
             secure.set_tunnel(host, port, _login("Proxy-Authorization", via))
         return secure, target, headers
+
     if via:
         target = origin(parts.geturl()).replace(str(parts.hostname), host) + target
         headers.update(_login("Proxy-Authorization", via))

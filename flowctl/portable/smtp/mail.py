@@ -56,6 +56,7 @@ def compose(given: Mapping[str, Any], unique: str, *, is_automatic: bool = False
     if len(people["from"]) != 1:
         raise ValueError("from: expected one address")
     del people["bcc"]
+
     sender = people["from"][0][1]
     digest = hashlib.sha256(unique.encode()).hexdigest()[:32]
     headers = {
@@ -69,6 +70,7 @@ def compose(given: Mapping[str, Any], unique: str, *, is_automatic: bool = False
         "Subject": _subject_header(given.get("subject") or ""),
         **({"Auto-Submitted": "auto-generated"} if is_automatic else {}),  # no replies (RFC 3834)
     }
+
     head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
     return Mail(sender, recipients, head.encode() + _mime_body(given))
 
@@ -77,6 +79,7 @@ def _parse_addresses(key: str, value: Any) -> list[tuple[str, str]]:
     """Return names and addresses of a text with commas, or of a list of such texts."""
     if not value:
         return []
+
     texts = value if isinstance(value, list) else [value]
     people = []
     for text in texts:
@@ -90,12 +93,14 @@ def _parse_addresses(key: str, value: Any) -> list[tuple[str, str]]:
             )
         except (ValueError, IndexError, AttributeError, TypeError, errors.HeaderParseError):
             parsed = ()  # the parser raises all of these
+
         if not parsed:
             raise ValueError(
                 f"{key}: invalid address {text!r}; write ana@example.org or "
                 '"Lopez, Ana" <ana@example.org>, with commas between addresses'
             )
         people += [(address.display_name, _ascii_domain(address.addr_spec)) for address in parsed]
+
     return people
 
 
@@ -161,6 +166,7 @@ def deliver(server: MailServer, mail: Mail, *, skip_refused: bool = False) -> Re
     """
     place = f"{server.host}:{server.port}"
     is_sending = False
+
     try:
         with closing(_connect(server)) as session:
             _log_in(session, server)
@@ -187,6 +193,7 @@ def deliver(server: MailServer, mail: Mail, *, skip_refused: bool = False) -> Re
         if is_sending:
             raise RuntimeError(f"{place}: {error}; the e-mail may have been delivered") from None
         raise ConnectionError(f"{place}: {error}") from None
+
     return skipped
 
 

@@ -63,12 +63,14 @@ class Signature:
         inner = inspect.unwrap(function)
         self._globals = getattr(inner, "__globals__", {})
         all_parameters = list(declared.parameters.values())[skipped:]
+
         self.parameters = [
             parameter for parameter in all_parameters if parameter.name not in offered
         ]
         self.converters = {
             parameter.name: self._of_parameter(parameter) for parameter in self.parameters
         }
+
         self._positional = [
             parameter for parameter in all_parameters if parameter.kind in _POSITIONAL
         ]
@@ -85,6 +87,7 @@ class Signature:
             or any(parameter.kind is _Parameter.POSITIONAL_ONLY for parameter in all_parameters)
             or _has_positional_wrapper(function, skipped, all_parameters)
         )
+
         self.keyword_defaults = {
             parameter.name: parameter.default
             for parameter in self.parameters
@@ -92,6 +95,7 @@ class Signature:
             and not (self._passes_by_position and parameter in self._positional)
         }
         """The defaults of the parameters that `load` passes by name."""
+
         if is_batch:
             self._check_batch(inner)
         self._dumps = self._conversions("dump")

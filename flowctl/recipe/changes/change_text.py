@@ -94,6 +94,7 @@ def _field(name: str, before: Any, after: Any) -> str:
         return "pages changed"
     if name == "env":  # values may be secret
         before, after = (sorted(value or {}) for value in (before, after))
+
     if isinstance(before, dict) and isinstance(after, dict):
         parts = _differing_keys(before, after)
         if name == "source" and "snapshot" in parts:  # each runner has another folder
@@ -103,6 +104,7 @@ def _field(name: str, before: Any, after: Any) -> str:
         )
     if isinstance(before, dict) or isinstance(after, dict):
         return f"{name} {'removed' if isinstance(before, dict) else 'added'}"
+
     old = _value_text(before)
     new = _value_text(after)
     if old == new or any(isinstance(text, str) and "\n" in text for text in (before, after)):

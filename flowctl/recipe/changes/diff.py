@@ -183,6 +183,7 @@ def differences(
         for change in parts
         if change.edited and isinstance(change.after, ProcessorSpec) and not change.after.original
     }
+
     sides: dict[_Key, tuple[Any, Any]] = {
         (change.kind, change.name): (
             _without_sockets(change.before),
@@ -190,9 +191,11 @@ def differences(
         )
         for change in parts
     }
+
     old = _settings(before)
     new = _settings(after)
     sides |= {key: (old.get(key), new.get(key)) for key in {**old, **new}}
+
     names = changes.names.items() if changes else ()
     formerly = {("processor", name): former for former, name in names}
     return tuple(
@@ -224,12 +227,14 @@ def revert(
     stale = list[str]()
     names = new_names(changed if again else reversed_differences(changed))
     formerly = {new: old for old, new in names.items()}
+
     for change in changed:
         key = change.kind, change.name
         was, became = (
             None if value is None else decoding.convert(value, TYPES[change.kind])
             for value in (change.before, change.after)
         )
+
         expected, target = (was, became) if again else (became, was)
         if without_load(_without_sockets(objects.pop(key, None))) != without_load(expected):
             stale.append(" ".join(key))
@@ -237,6 +242,7 @@ def revert(
             present_object = before.get((change.kind, formerly.get(change.name, change.name)))
             objects[key] = _with_load_of(target, present_object, expected)
     refuse_stale(stale)
+
     reverted = state_of(objects)
     if reverted is None or present is None:
         return reverted
@@ -319,6 +325,7 @@ def _change(key: _Key, before: _Objects, after: _Objects) -> Change:
     new = after.get(key)
     is_update = old is not None and new is not None
     kind: Any = key[0]
+
     action: Action
     if old is None:
         action = "add"
@@ -326,6 +333,7 @@ def _change(key: _Key, before: _Objects, after: _Objects) -> Change:
         action = "remove"
     else:
         action = "update"
+
     return Change(
         action=action,
         kind=kind,
@@ -373,9 +381,11 @@ def state_of(objects: _Objects) -> DesiredState | None:
     if not by_kind["network"]:
         refuse_stale([" ".join(key) for key in objects][:1])
         return None
+
     sockets: dict[str, list[SocketSpec]] = {name: [] for name in by_kind["processor"]}
     for name, socket in by_kind["socket"].items():
         sockets.setdefault(processor_of(SocketName(name)), []).append(socket)
+
     (network,) = by_kind["network"].values()
     spec = structs.replace(
         network,
@@ -387,6 +397,7 @@ def state_of(objects: _Objects) -> DesiredState | None:
         agents=tuple(by_kind["agent"].values()),
         deployments=tuple(by_kind["deployment"].values()),
     )
+
     gates = {
         name: position for name, position in by_kind["gate"].items() if name in by_kind["processor"]
     }

@@ -86,6 +86,7 @@ def read_dependencies(source: Source, read: Read, python: str) -> Dependencies:
             _detect(dependencies, source) if source.dependencies == AUTO else source.dependencies
         )
     dependencies.file = dependencies.file and posixpath.normpath(dependencies.file)
+
     extras = normal(source.extras)
     groups = normal(source.groups)
     with _errors_of(dependencies.file or "dependencies"):
@@ -93,6 +94,7 @@ def read_dependencies(source: Source, read: Read, python: str) -> Dependencies:
             raise ValueError("there is no such file, or it is not uploaded")
         _read_file(dependencies, folder, extras, groups)
         _add_tool_settings(dependencies)
+
         if source.dependencies:
             project_indexes.add(dependencies)
             tool_versions.add(dependencies)
@@ -100,6 +102,7 @@ def read_dependencies(source: Source, read: Read, python: str) -> Dependencies:
             dependencies.warnings += unused_settings.of_files(dependencies)
         if source.dependencies and not groups:
             dependencies.warnings += unused_settings.of_groups(dependencies)
+
     if not dependencies.file:
         dependencies.imported.clear()  # without packages it needs no environment
         dependencies.compiled.clear()

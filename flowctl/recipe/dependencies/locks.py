@@ -175,9 +175,11 @@ def _uv_selected(
     marker_extras = {_conflict_name("project", project["name"])}
     marker_extras.update(_conflict_name("group", project["name"], group) for group in groups)
     marker_extras.update(_conflict_name("extra", project["name"], extra) for extra in extras)
+
     pending = [{"name": project["name"], "source": project["source"], "extra": extras}]
     for group in groups:
         pending += dig(project, "dev-dependencies", group)
+
     reached: list[tuple[Table, str]] = []
     for dependency in pending:  # grows in the loop
         marker = dependency.get("marker", "")
@@ -192,6 +194,7 @@ def _uv_selected(
                 if is_meant and (package, extra) not in reached:
                     reached.append((package, extra))
                     pending += _dependencies_of(package, extra)
+
     return [package for package, extra in reached if not extra]
 
 

@@ -77,22 +77,27 @@ def _first_unmet(
         requirements = pyproject.requirements(dependencies, table, extras, groups)
     except ValueError:  # extras that only a build backend knows
         return ""
+
     recorded = _recorded_requirements(package, extras, groups)
     for requirement in requirements:
         if is_flowctl(requirement.name):
             continue
+
         name = canonicalize_name(requirement.name)
         records = [record for record in recorded if record["name"] == name]
         if not _is_recorded(requirement, records):
             return _lacking_text(requirement)
+
         # An override may have replaced a range, so one that is unchanged counts as met.
         if _has_new_range(requirement, records):
             locked = entries.get(name, [])
             if _is_excluded(requirement, _from_registries(locked)):
                 return _other_version_text(requirement, locked[-1])
+
         missing_refs = _git_refs(dependencies, table, requirement) - _locked_refs(records)
         if missing_refs:
             return f"lacks {min(missing_refs)} of {requirement.name}"
+
     return ""
 
 

@@ -31,11 +31,13 @@ def add(dependencies: Dependencies) -> None:
         primary = (source for source in sources if source.get("priority", "primary") == "primary")
         dependencies.extra_indexes += [source["url"] for source in primary if "url" in source]
         return
+
     folders = (dependencies.top, ".")
     with_places = [folder for folder in folders if uv_index_settings(dependencies, folder)]
     with_choices = [folder for folder in folders if _uv_choices(dependencies, folder)]
     if not (with_places or with_choices):
         return
+
     folder = dependencies.uv_folder = (with_places or with_choices)[0]
     if (
         with_places or dependencies.tool is not Tool.UV
@@ -45,6 +47,7 @@ def add(dependencies: Dependencies) -> None:
         dependencies.addresses += sorted(
             set(unlocked.addresses(named)) - set(dependencies.addresses)
         )
+
     if dependencies.file and dependencies.tool in (Tool.PIP, Tool.ANY):
         dependencies.tool = Tool.UV_PIP
 

@@ -198,11 +198,13 @@ def _add_import_path(dependencies: Dependencies, folder: str, table: Table, setu
         dig(tool, "maturin", "python-source"),
         *_PACKAGE_DIR.findall(setup),
     ]
+
     if (
         not any(declared_folders)
         and dependencies.read(posixpath.normpath(f"{folder}/src/__init__.py")) is None
     ):
         declared_folders = ["src"]
+
     dependencies.folders += filter(
         None,
         (
@@ -278,10 +280,12 @@ def requirements(
         ]
         for extra, names in dig(poetry, "extras").items()
     } | dig(table, "project", "optional-dependencies")
+
     lines = [
         *(dig(table, "project", "dependencies") or main),
         *_group_requirements(dependencies, table, groups),
     ]
+
     pending = [*lines, *select("extra", extras, known_extras)]
     selected = set(extras)
     needed = []
@@ -297,6 +301,7 @@ def requirements(
         else:
             requirement.marker = None
             needed.append(requirement)
+
     return needed
 
 
@@ -307,6 +312,7 @@ def _group_requirements(
     members_by_group = {
         str(canonicalize_name(name)): list(members) for name, members in standard.items()
     }
+
     poetry = dig(table, "tool", "poetry")
     for name, group in dig(poetry, "group").items():
         members = members_by_group.setdefault(canonicalize_name(name), [])
@@ -318,6 +324,7 @@ def _group_requirements(
         )
     if older := dig(table, "tool", "uv", "dev-dependencies"):
         members_by_group.setdefault("dev", []).extend(older)
+
     pending = list(names)
     for name in pending:
         for member in select("group", [name], members_by_group):

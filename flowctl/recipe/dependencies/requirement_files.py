@@ -119,9 +119,11 @@ class RequirementFiles:
         dependencies.extra_indexes += options.extra_index_url
         if options.index_url:
             dependencies.index = options.index_url[-1]
+
         for place in options.find_links:
             if _is_remote(place) or is_outside(posixpath.join(folder, place)):
                 dependencies.addresses.append(place)
+
         for place in (*options.requirement, *options.constraint):
             if _is_remote(place):
                 dependencies.addresses.append(place)

@@ -123,13 +123,16 @@ def _add_named(
     """Add the packages and addresses that one pyproject.toml names."""
     table = dependencies.table(pyproject.file_in(folder))
     top = dependencies.table(pyproject.file_in(_workspace(dependencies, folder)))
+
     dependencies.addresses += addresses([dig(top, "tool", "uv"), dig(table, "tool", "uv")])
     dependencies.addresses += addresses(
         [pyproject.standard_lists(table), pyproject.poetry_lists(table)]
     )
     dependencies.addresses += addresses(dig(table, "tool", "poetry", "source"))
+
     if not pyproject.is_static(table) and pyproject.is_package(dependencies, folder):
         dependencies.dynamic.append(folder)
+
     direct = {
         name: keys for name, _, keys in _sources(dependencies, folder) if keys.keys() & _DIRECT
     }

@@ -204,6 +204,7 @@ def _merge(
     owners = {name for kind, name in available if kind == "processor"}
     sockets = {name for kind, name in available if kind == "socket"}
     users = _network_users(spec, written)
+
     edits = []
     # The changes of other users, for the message; one without `after` reads as a removal.
     clashes = []
@@ -213,6 +214,7 @@ def _merge(
             None if value is None else decoding.convert(value, TYPES[change.kind])
             for value in (change.before, change.after)
         )
+
         owner = processor_of(SocketName(change.name))
         if _clashes(present, was, became):
             clashes.append(structs.replace(change, before=was, after=present))
@@ -229,13 +231,16 @@ def _merge(
             if missing_ends and is_undo:  # a plug does not return without its sockets
                 continue
             clashes += [Difference(kind="socket", name=end, before=end) for end in missing_ends]
+
         after = _with_changed_fields(present, was, became)
         edits.append(structs.replace(change, before=present, after=after))
+
     if clashes and not is_undo:
         raise Conflict(
             f"another user changed what the draft changes too: {describe_change(clashes)}",
             remedy="step back with u, or save the draft as a recipe with W",
         )
+
     state = revert(DesiredState(spec=spec, requested={}), edits, again=True)
     assert state is not None, "no edit of a draft removes the network itself"
     return state.spec

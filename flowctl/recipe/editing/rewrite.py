@@ -41,9 +41,11 @@ def rewrite_recipe(
     root = read_tree(text, notes)
     if not isinstance(root, MappingNode):
         return None
+
     values = read(RECIPE, root, "", notes)
     if notes.problems:
         return None
+
     built = build(values, folder, notes, auto_concurrency=auto_concurrency)
     plugs = dict(zip(built.plug_paths, built.spec.plugs, strict=True))
     changed = _Lines(text, plugs, target)
@@ -51,6 +53,7 @@ def rewrite_recipe(
         root, recipe_values(in_order(built.spec)), recipe_values(target), len(changed.lines)
     )
     rewritten = changed.text
+
     try:
         # The comments of the text are kept as text.
         desired = in_order(replace(target, comments=()))
@@ -95,6 +98,7 @@ class _Lines:
         known = set[str]()
         column = table.position.column - 1
         last = end
+
         for entry, (first, last) in zip(entries, self._ranges(entries, end), strict=True):
             name = current(entry.key, {**old, **new})
             known.add(name)
@@ -113,6 +117,7 @@ class _Lines:
             else:
                 lines = _indent(text_of({entry.key: new[name]}), column)
                 self._change(first, last, self._keep_comment(lines, entry, first, last))
+
         for name in new:
             if name not in known and new[name] != old.get(name):
                 gap = [""] if column == 0 or self._is_spaced(entries) else []

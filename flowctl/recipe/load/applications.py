@@ -109,17 +109,20 @@ def with_applications(
             remedy = "give it `celery` or `django` and no `snapshot`, or move it into a processor"
             notes.add("source", "the source of a network is an application to import", remedy)
         given = {_EVERY_QUEUE: {"source": recipe["source"]}, **given}
+
     importers = [
         name for name, values in given.items() if name == _EVERY_QUEUE or _needs_import(values)
     ]
     without_source = {
         name for name, values in given.items() if not values.keys() & PROCESSOR.either
     }
+
     done: dict[str, Values] = {}
     while importers:
         source = given[importers[0]]["source"]
         same_source = [name for name in importers if given[name]["source"] == source]
         importers = [name for name in importers if name not in same_source]
+
         first = same_source[0]
         top_level = inheritance.passed(recipe, (), first) if first else recipe
         importer = _importer_spec(top_level, first, given[first], folder, notes)
@@ -132,11 +135,13 @@ def with_applications(
             completed = {
                 name: {"source": source, **given.pop(name)} for name in [*same_source, *names]
             }
+
         without_source -= {*names}
         for name in completed.keys() & {*given, *done}:
             message = "is also the name of a queue of the application"
             notes.add(f"processors.{name}", message, "rename the processor or the queue")
         done |= completed
+
     done.pop(_EVERY_QUEUE, None)
     return {**recipe, "processors": given | done}
 
@@ -215,6 +220,7 @@ class _Merge:
             remedy = "write `path` instead of `project`, or change the settings of the application"
             path = f"processors.{importer}.source" if importer else "source"
             self._notes.add(path, f"tasks would run in a copy of the project, but {reason}", remedy)
+
         shared = {key: value for key, value in importer_keys.items() if key in _CODE_KEYS}
         sockets_by_queue: dict[str, dict[str, Values]] = {}
         if importer not in self.queues and OTHER_TASKS not in importer_keys.get("sockets", {}):
@@ -222,6 +228,7 @@ class _Merge:
             for name, keys in shared.pop("sockets", {}).items():
                 if task_socket := self._task_socket(f"processors.{importer}", name, keys):
                     sockets_by_queue.setdefault(self._queue_of_socket[task_socket], {})[name] = keys
+
         processors = {}
         for name in {**self.queues, **declared}:
             values = declared.get(name, {})
@@ -233,10 +240,12 @@ class _Merge:
                 inherited = {
                     key: value for key, value in inherited.items() if key not in _CONCURRENCY_KEYS
                 }
+
             sockets = sockets_by_queue.get(name, {}) | values.get("sockets", {})
             processors[name] = self._processor(
                 name, _override(inherited, values) if name != importer else values, sockets
             )
+
         extend_protections(processors)
         return processors
 

@@ -63,6 +63,7 @@ def with_entries(
     sockets = {name: dict(values["sockets"]) for name, values in processors.items()}
     new = _place_declared(entries, declared, sockets, warn)
     names = {name for processor_sockets in declared.values() for name in processor_sockets}
+
     former = [old for old in _schedules(applied) if not _is_scheduled(old, sockets)]
     taken = {(old.processor, old.name) for old in former}
     for entry, old in _candidates(new, former):
@@ -70,16 +71,19 @@ def with_entries(
             sockets[entry.processor][old.name] = entry.keys
             new.remove(entry)
             former.remove(old)
+
     for entry in new:
         used = {name for processor, name in taken if processor == entry.processor}
         processor_sockets = sockets[entry.processor]
         processor_sockets[_new_name(entry, processor_sockets, used, names)] = entry.keys
+
     for old in _schedules(applied):
         if old.schedule.paused and CELERY in old.payload and not _is_scheduled(old, sockets):
             warn(
                 f"the paused schedule of {socket_name(old.processor, old.name)} is removed; "
                 "if its entry has only moved, pause it again"
             )
+
     return {name: {**values, "sockets": sockets[name]} for name, values in processors.items()}
 
 

@@ -78,6 +78,7 @@ def build(
     pinned = Counter[str]()
     for deployment in deployments:
         pinned[deployment.processor] += deployment.concurrency
+
     plugs = [(i, plug) for i, plug in enumerate(recipe.get("plugs", ())) if _is_whole(plug)]
     inheritance = inheritance or Inheritance()
     complete = {
@@ -90,6 +91,7 @@ def build(
         )
         for name, values in _with_shell_secrets(complete, inheritance).items()
     )
+
     spec = NetworkSpec(
         name=recipe.get("network", ""),
         strategy=recipe.get("strategy", "balanced").upper(),
@@ -231,17 +233,20 @@ def _processor(
 ) -> ProcessorSpec:
     if "network" in values or "open_sockets" in values:
         return _embedded_processor(name, values, notes)
+
     type_ = ProcessorType(values.get("type", "task"))
     bare = ProcessorSpec(name=name, source=_source(name, type_, values, folder, notes), type=type_)
     sockets = [
         _socket(bare, socket, entry, notes)
         for socket, entry in canvases.entries(type_, values).items()
     ]
+
     # Only the build knows the folder of a checkout.
     start = "" if bare.source.has_checkout else folder
     lines = filter(None, values.get("requirements", ()))
     if values.get("canary", {}).get("share") == 0:
         values = {key: value for key, value in values.items() if key != "canary"}
+
     return construct(
         ProcessorSpec,
         values,
@@ -280,16 +285,19 @@ def _source(
         return no_source(processor)
     if not ("source" in values or notes.has(f"{path}.source") or notes.has(f"{path}.type")):
         notes.add(path, '"source" is missing', "source of the code")
+
     fields = dict(values.get("source", {}))
     kind = next((kind for kind in _KINDS if kind.value in fields), SourceKind.PATH)
     if kind is SourceKind.CODE:
         fields.setdefault("module", default_module(processor))
     _check_code_keys(f"{path}.source", kind, fields, notes)
+
     for key in fields.keys() & {"command", "exclude", "watch", "extras", "groups"}:
         fields[key] = tuple(element for element in fields[key] if element is not None)
     fields["celery"] = _celery(f"{path}.source.celery", fields.get("celery", ""), notes)
     if kind is SourceKind.PROJECT or fields.get("extras") or fields.get("groups"):
         fields.setdefault("dependencies", sources.AUTO)
+
     if kind is SourceKind.GIT:
         fields["url"] = fields.pop("git")
     elif (key := "project" if kind is SourceKind.PROJECT else "path") in fields:

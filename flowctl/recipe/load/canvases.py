@@ -167,9 +167,11 @@ def check_canvases(processors: Sequence[ProcessorSpec], placed: Placed, notes: N
         for processor_spec in processors
         for socket in processor_spec.sockets
     ]
+
     for processor in processors:
         if processor.type in CANVASES:
             _check_sockets(processor, notes)
+
     inner = {
         name: {processor_of(SocketName(socket)) for socket in _step_sockets(tree)} & trees.keys()
         for name, tree in trees.items()
@@ -178,6 +180,7 @@ def check_canvases(processors: Sequence[ProcessorSpec], placed: Placed, notes: N
         _check_tree(name, tree, sockets, notes)
         if name in _reachable_canvases(name, inner):
             notes.add(f"processors.{name}.steps", f"{name} would call itself endlessly")
+
     for path, plug in placed:
         owner, socket = split_socket(plug.target)
         if owner in trees and socket == COMPLETE:

@@ -48,6 +48,7 @@ def check(
 def _check_processor(processor: ProcessorSpec, notes: Notes) -> None:
     path = f"processors.{processor.name}"
     source = processor.source
+
     if source.kind is SourceKind.COMMAND:
         _check_command(path, processor, notes)
     _check_packages(path, processor, notes)
@@ -56,6 +57,7 @@ def _check_processor(processor: ProcessorSpec, notes: Notes) -> None:
     _check_retry(path, processor.retry, notes)
     _check_container(path, processor, notes)
     _check_executors(path, processor, notes)
+
     is_code = not (notes.has(f"{path}.source") or source.application)
     for socket in processor.sockets:
         inner = f"{path}.sockets.{socket.name}"

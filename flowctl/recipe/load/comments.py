@@ -69,10 +69,12 @@ class Comments:
         starts = set(positions.values())
         above = _by_line(self._above, positions)
         beside = _by_line(self._beside, positions)
+
         commented: list[str] = []
         for number, line in enumerate(lines, 1):
             indent = line[: len(line) - len(line.lstrip())]
             commented += [f"{indent}# {text}".rstrip() for text in above[number]]
+
             following = "".join(lines[number : number + 1])
             is_text = number + 1 not in starts and not line.endswith(_BLOCKS)
             if line.endswith(",") or (following and is_text):  # the value continues there
@@ -82,6 +84,7 @@ class Comments:
                 commented.append(f"{line}  # {'; '.join(beside[number])}")
             else:
                 commented.append(line)
+
         commented += [f"# {text}".rstrip() for text in above[positions[END]]]
         return "".join(f"{line}\n" for line in commented)
 

@@ -73,11 +73,13 @@ def recipe_values(spec: NetworkSpec) -> dict[str, Any]:
     pinned = Counter[str]()
     for deployment in spec.deployments:
         pinned[deployment.processor] += deployment.concurrency
+
     processors = {
         processor.name: _processor_value(processor, pinned[processor.name])
         for processor in spec.processors
     }
     deployments = {deployment.name: _record_value(deployment) for deployment in spec.deployments}
+
     return {
         "version": 1,
         "network": spec.name,
@@ -264,6 +266,7 @@ def _source_value(spec: ProcessorSpec) -> Mapping[str, Any]:
     is_plain = line == " ".join(source.command)
     is_default = source.kind is SourceKind.CODE and source.module == default_module(spec.name)
     usual = AUTO if source.kind is SourceKind.PROJECT else ""
+
     values = {
         "project": source.project,
         "snapshot": source.snapshot,
@@ -282,6 +285,7 @@ def _source_value(spec: ProcessorSpec) -> Mapping[str, Any]:
         "extras": _OneLineList(source.extras),
         "groups": _OneLineList(source.groups),
     }
+
     is_short = source.kind in (SourceKind.COMMAND, SourceKind.PATH)
     present = {key: value for key, value in values.items() if value}
     return _OneLineMap(present) if is_short else present

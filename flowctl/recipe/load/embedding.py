@@ -67,6 +67,7 @@ class OpenSockets:
         steps = called_sockets(processors)
         fed = {plug.target for plug in plugs}
         feeding = {plug.source for plug in plugs if plug.kind is PlugKind.RESULT}
+
         starts = {
             socket_name(processor.name, START) for processor in processors if processor.canvas
         }
@@ -78,6 +79,7 @@ class OpenSockets:
             for processor in processors
             for socket in processor.sockets
         ]
+
         self.entries = [
             name
             for name in names
@@ -87,6 +89,7 @@ class OpenSockets:
         """The sockets that values enter by."""
         self.exits = [name for name in names if name not in feeding | (steps - fed) | starts]
         """The sockets whose results leave the network."""
+
         self._ways = Ways(processors, plugs)
         self._data = {
             name for name in names if self._types[processor_of(name)] is ProcessorType.DATA
@@ -168,6 +171,7 @@ class EmbeddedNetwork:
             for processor in self._processors
             for socket in processor.sockets
         }
+
         for spec in self._processors:
             canvas = write(rename_sockets(read(spec.canvas), names)) if spec.canvas else ""
             copy = with_name(structs.replace(spec, canvas=canvas), self._copied_name(spec.name))
@@ -352,11 +356,13 @@ def expand_networks(
     by_placeholder = embedded_networks(spec, networks, notes)
     if notes.problems:
         return spec
+
     stored = {processor.name: processor for processor in present.processors} if present else {}
     copies = [copy for embedded in by_placeholder.values() for copy in embedded.processors(stored)]
     kept = KeptNames(
         present.plugs if present else (), wait_all_sockets((*spec.processors, *copies))
     )
+
     declared_plugs = defaultdict[str, list[PlugSpec]](list)
     plugs_with_paths: list[tuple[str, PlugSpec]] = []
     paths = plug_paths or [f"plugs[{index}]" for index in range(len(spec.plugs))]
@@ -374,12 +380,15 @@ def expand_networks(
             for expansion in expand_plug(path, plug, by_placeholder, notes)
             if plug_name(expansion) not in repeated
         ]
+
     _check_names(spec, copies, notes)
     if notes.problems:
         return spec
+
     inner_plugs = {name: [*embedded.plugs()] for name, embedded in by_placeholder.items()}
     for name, plugs in kept.copies(inner_plugs).items():
         plugs_with_paths += [(f"processors.{name}.network", plug) for plug in plugs]
+
     declared = [
         structs.replace(
             processor, wiring=tuple(sorted(declared_plugs[processor.name], key=plug_name))
@@ -389,6 +398,7 @@ def expand_networks(
     expanded = structs.replace(
         spec, processors=(*declared, *copies), plugs=tuple(plug for _, plug in plugs_with_paths)
     )
+
     check(expanded, notes, plug_paths=[path for path, _ in plugs_with_paths])
     return in_order(expanded)
 
@@ -512,9 +522,11 @@ def expand_plug(
     )
     if not (of_source or of_target or of_gather):
         return [plug]
+
     sources = of_source.sources(plug, f"{path}.from", notes) if of_source else [plug.source]
     target = of_target.target(plug.target, f"{path}.to", notes) if of_target else plug.target
     gather = of_gather.target(plug.gather, f"{path}.gather", notes) if of_gather else plug.gather
+
     name = plug_name(plug)
     return [
         structs.replace(
@@ -572,6 +584,7 @@ def entry(spec: NetworkSpec, name: str) -> tuple[str, tuple[str, ...]] | None:
     )
     if placeholder is None or not placeholder.network:
         return None
+
     sockets = _copied_sockets(spec, placeholder.name)
     short_name = short_name_of(SocketName(name))
     aliases = {
@@ -579,6 +592,7 @@ def entry(spec: NetworkSpec, name: str) -> tuple[str, tuple[str, ...]] | None:
     }
     candidates = sockets.find_sockets(short_name, aliases) if short_name else sockets.entries
     candidates = [socket for socket in candidates if socket in sockets.entries]
+
     if len(candidates) != 1:
         open_names = ", ".join(socket_name(placeholder.name, alias) for alias in sockets.names())
         raise NotFound(

@@ -46,17 +46,21 @@ def declared_only(spec: SocketSpec, body: bytes) -> bytes:
 def _pruned(value: Any, schema: Any, root: Any) -> Any:
     if not isinstance(schema, dict) or not isinstance(value, dict | list):
         return value
+
     definitions = root.get("$defs", {})
     if reference := schema.get("$ref"):
         target = root if reference == "#" else definitions.get(reference.rpartition("/")[2])
         return _pruned(value, target, root)
+
     if members := schema.get("anyOf") or schema.get("oneOf"):
         contract = contract_of(json.dumps({"anyOf": members, "$defs": definitions}))
         candidates = (_pruned(value, member, root) for member in members)
         valid = (candidate for candidate in candidates if not contract.violations(candidate, ""))
         return max(valid, key=lambda candidate: len(repr(candidate)), default=value)
+
     if isinstance(value, list):
         return [_pruned(item, schema.get("items"), root) for item in value]
+
     fields = schema.get("properties", {})
     others = schema.get("additionalProperties", True)
     return {

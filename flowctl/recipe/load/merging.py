@@ -107,11 +107,13 @@ class Merger:
                 message = "an empty value does not remove the earlier one"
                 self._notes.add(".".join(path), message, f"write {RESET}", position=later.position)
             return earlier
+
         self._record(later, path)
         if kind is ENV_FILE_LIST:
             earlier, later = earlier and _as_list(earlier), _as_list(later)
         elif isinstance(kind, Forms) and earlier and MappingNode in (type(earlier), type(later)):
             earlier, later = _long_form(kind, earlier), _long_form(kind, later)
+
         if isinstance(later, MappingNode):
             return self._mapping(kind, earlier, later, path)
         if isinstance(later, Listing):
@@ -129,9 +131,11 @@ class Merger:
         if isinstance(kind, Anything) or _is_other_variant(kind, earlier, later):
             earlier = None
         kind = _shape(kind, [*entries_of(earlier), *later.entries])
+
         before: dict[str, list[KeyValue]] = {}
         for entry in entries_of(earlier):
             before.setdefault(_key_name(kind, entry.key), []).append(entry)
+
         after: dict[str, list[KeyValue]] = {}
         for entry in later.entries:
             name = _key_name(kind, entry.key)
@@ -143,9 +147,11 @@ class Merger:
                 merged = self._merge(_value_kind(kind, name), value, entry.value, (*path, name))
                 position = before[name][0].position if merged is value else entry.position
                 written.append(replace(entry, value=merged, position=position))
+
         if isinstance(kind, RecordKind):
             for name in _displaced(before, after):
                 before.pop(name, None)
+
         entries = (entry for spellings in (before | after).values() for entry in spellings)
         return replace(later, entries=tuple(entries))
 

@@ -99,13 +99,16 @@ def check_nodes(processors: Sequence[ProcessorSpec], placed: Placed, notes: Note
     """Report settings that the type of a processor does not allow."""
     processor_by_name = {processor.name: processor for processor in processors}
     check_canvases(processors, placed, notes)
+
     for processor in processors:
         for socket in processor.sockets:
             path = f"processors.{processor.name}.sockets.{socket.name}"
             _check_socket(path, processor, socket, notes)
             _check_webhook(path, processor, socket, notes)
+
     for path, plug in placed:
         check_ends(path, plug, processor_by_name, notes)
+
     streams = {
         socket_name(p.name, socket.name)
         for p in processors
@@ -149,12 +152,15 @@ def _check_socket(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: No
                 f'"{key}" requires the type {type_}, but {owner.name} has the type {owner.type}'
             )
             notes.add(f"{path}.{key}", message, f"write `type: {type_}`")
+
     for name, text in socket.schemas.items():
         if why := schema_problem(text):
             notes.add(f"{path}.arguments.{name}.schema" if name else f"{path}.schema", why)
+
     if UNMATCHED in socket.routes:
         message = f'the route "{UNMATCHED}" is reserved for values that match no other route'
         notes.add(f"{path}.routes.{UNMATCHED}", message, "remove it")
+
     if socket.batch:
         _check_batch(f"{path}.batch", owner, socket, notes)
     _check_stream(f"{path}.stream", owner, socket, notes)
@@ -314,8 +320,10 @@ def _check_outbound(path: str, plug: PlugSpec, source: ProcessorSpec, notes: Not
             f"a plug with `on: {plug.kind}` cannot have a route",
             "remove one of them",
         )
+
     if source.type is not ProcessorType.ROUTER or plug.kind is not PlugKind.RESULT:
         return
+
     socket = next(
         (s for s in source.sockets if socket_name(source.name, s.name) == plug.source), None
     )

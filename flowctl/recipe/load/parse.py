@@ -170,29 +170,36 @@ def parse_layers(
     """
     notes = Notes()
     notes.problems += (problem for layer in layers for problem in layer.problems)
+
     table = child(_merge(layers, _only_variables(layers), notes)[0], "variables")
     variables = Variables(table, outside or Outside(), notes)
     if not variables.are_complete:
         raise _error(notes.in_order(), layers, variables)
+
     documents = [variables.insert(layer.document) for layer in layers]
     is_application = any(map(has_application, documents))
     if is_application:
         documents = [*map(with_socket_names, documents)]
+
     document, removals, inheritance = _merge(layers, documents, notes)
     if len(layers) > 1 and not is_application:
         check_refinements(document, notes)
+
     folder = layers[0].folder
     values = read_by(RECIPE, document, "", notes)
     values = with_applications(values, folder, notes, discover, inheritance)
     if not is_application or (discover and not notes.problems):
         values = without_removed(values, removals, inheritance, notes)
+
     built = build(values, folder, notes, auto_concurrency=auto_concurrency, inheritance=inheritance)
     check(built.spec, notes, plug_paths=built.plug_paths, read=read)
     if networks and not notes.problems:
         expand_networks(built.spec, networks, notes, plug_paths=built.plug_paths)
         check_crossings(built.spec, networks, notes, plug_paths=built.plug_paths)
+
     if problems := [problem for problem in notes.in_order() if problem.message not in accepted]:
         raise _error(problems, layers, variables)
+
     plug_paths = dict(zip(map(plug_name, built.spec.plugs), built.plug_paths, strict=True))
     warnings = variables.warnings(document, [layer.source for layer in layers if layer.text])
     warnings += futile_overrides(document, inheritance)
@@ -464,14 +471,17 @@ class _Composer:
                 raise _Unreadable(message, event.start_mark, "use shorter keys")
             if _is_plain(event) and (complaint := blank_in_key(key)):
                 self._notes.add(inner, complaint, _SPACE_REMEDY, position=self._position(event))
+
             value = self._node(next(self._events), inner, level + 1)
             if key == "<<" and not event.style:
                 merged.append(value)
                 continue
+
             if key in entries:
                 self._report_duplicate(key, inner, entries[key].position, event)
             if key not in entries or self._keep_last:
                 entries[key] = KeyValue(key, self._position(event), value)
+
         for entry in _merge_entries(merged):
             entries.setdefault(entry.key, structs.replace(entry, merged=True))
         size, depth = extent([entry.value for entry in entries.values()])

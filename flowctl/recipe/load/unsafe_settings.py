@@ -71,15 +71,18 @@ def _join_warnings(spec: NetworkSpec) -> Iterator[str]:
     inbound = defaultdict[str, list[PlugSpec]](list)
     for plug in spec.plugs:
         inbound[plug.target].append(plug)
+
     for processor in spec.processors:
         for socket in processor.sockets:
             name = socket_name(processor.name, socket.name)
             if socket.join.has_rule:
                 continue
+
             arguments = defaultdict[str, list[PlugSpec]](list)
             for plug in inbound.get(name, ()):
                 if argument := plug_name(plug) if socket.wait_all else plug.argument:
                     arguments[argument].append(plug)
+
             if len(arguments) > 2 and (partial_fork := _partial_fork(name, arguments, spec.plugs)):
                 fork, reached = partial_fork
                 others = sorted(arguments.keys() - reached)

@@ -46,6 +46,7 @@ def _check_edit(
         ),
         plugs=tuple(plug for plug in target.plugs if plug not in plugs),
     )
+
     if _may_be_too_long(target):
         return None
     tree = tree_of(recipe_values(edited))
@@ -54,6 +55,7 @@ def _check_edit(
     values = read_by(RECIPE, tree, "", notes)
     if values is None:
         return None
+
     built = build(values, "", notes).spec
     changed = {processor.name: processor for processor in built.processors}
     processors = tuple(changed.get(processor.name, processor) for processor in target.processors)
@@ -63,6 +65,7 @@ def _check_edit(
         plugs=tuple(from_completion(processors, plug) for plug in (*kept, *built.plugs)),
         comments=target.comments,
     )
+
     check(whole, notes, read=read)
     return in_order(whole)
 

@@ -128,6 +128,7 @@ class Variables:
                 written[name] = default
             elif name not in self._values or not (self._values[name].text or _is_value(default)):
                 self._report_missing(entry, shell)
+
         uses = {name: self._usable(name, scalar) for name, scalar in written.items()}
         try:
             order = list(TopologicalSorter(uses).static_order())
@@ -135,6 +136,7 @@ class Variables:
             names = error.args[1]
             self._refuse(self._declared[names[0]], f"variables use each other: {', '.join(names)}")
             return
+
         for name in filter(written.__contains__, order):
             usable = {used: self._values[used] for used in uses[name] if used in self._values}
             self._values[name] = self._expand_scalar(written[name], usable, own=name)

@@ -56,18 +56,21 @@ def convert(text: str, *, source: str, read_code: ReadCode = lambda _source: Non
     if not is_for_pyfi(node):
         remedy = "`network` must be a mapping; recipes need no conversion"
         raise RecipeError((Problem("not a description for PYFI", remedy=remedy),), source=source)
+
     root = Section(node, "", notes)
     root.text("version")
     network = root.section("network")
     name = network.text("name")
     if not name:
         network.note("", "the network has no name", 'it is called "imported" now')
+
     draft = ConversionDraft(network=valid_name(name or "imported"), read_code=read_code)
     draft.comments.above(
         "version", f"Converted from {PurePath(source).name}, which was written for PYFI."
     )
     if name and name != draft.network:
         draft.comments.above("network", f'formerly "{name}"')
+
     values = _values(draft, network)
     root.close(_ROOT)
     spec = _validate(values, draft, notes, source)
@@ -141,10 +144,12 @@ def _read_plugs(draft: ConversionDraft, network: Section) -> list[Values]:
                 remedy = f'code that uses plugs["{name}"] must use plugs["{new_name}"]'
                 section.note("", f'its name is "{new_name}" now', remedy)
         section.close({})
+
     if omitted:
         where = "plugs[0]" if by_name else "processors"
         for line in ("Omitted plugs:", *omitted):
             draft.comments.above(where, line)
+
     plugs = list(by_name.values())
     _allow_cycles(draft, plugs)
     _pair_by_arrival(draft, plugs)

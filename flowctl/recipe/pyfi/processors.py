@@ -34,23 +34,28 @@ def add_processor(draft: ConversionDraft, name: str, section: Section) -> tuple[
     """
     given = (section.number("cpus"), section.number("workers"))
     concurrency = max(0, next((number for number in given if number is not None), 1))
+
     if name in draft.names:
         if section.values() != draft.originals[name]:
             section.note("", f'differs from the first processor "{name}"', "the first is used")
         return draft.names[name], concurrency
+
     draft.originals[name] = section.values()
     new_name = draft.names[name] = valid_name(name, draft.processors)
     path = f"processors.{new_name}"
     draft.origins[path] = section.path
     if new_name != name:
         draft.comments.above(path, f'formerly "{name}"')
+
     values = draft.processors[new_name] = {"source": _source(draft, path, section)}
     _note_container(draft, path, section)
+
     beat = section.flag("beat", default=False)
     sockets: Values = {}
     for socket, inner in section.sections("sockets"):
         _add_socket(draft, new_name, sockets, socket, inner, beat=beat)
     values["sockets"] = sockets
+
     section.close(_PROCESSOR, _USUAL)
     return new_name, concurrency
 

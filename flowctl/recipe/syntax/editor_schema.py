@@ -33,10 +33,12 @@ def _as_written(schema: Json, *, is_partial: bool) -> Json:
         written.pop("required", None)
         if "properties" in schema:
             written.pop("anyOf", None)  # the keys of which one is required
+
     if "oneOf" in written:  # variables and partial mappings fit several alternatives
         written["anyOf"] = written.pop("oneOf")
     if "anyOf" in written:
         written["anyOf"] = [_as_written(form, is_partial=is_partial) for form in written["anyOf"]]
+
     if "properties" in schema:
         written["properties"] = {
             name: _value(inner, is_partial=is_partial, may_be_empty=name not in _required(written))

@@ -61,6 +61,7 @@ def _address_problem(url: str) -> str:
     except ValueError:
         # Its text would show a part of a password that contains a slash.
         return "not an address: its host or port is invalid"
+
     if parts.scheme not in SCHEMES:
         return f'git over "{parts.scheme}" is not allowed, only https, ssh and file'
     if parts.scheme == "file":
@@ -69,6 +70,7 @@ def _address_problem(url: str) -> str:
             if not parts.netloc and parts.path.startswith("/")
             else "a file address has three slashes: file:///folder"
         )
+
     if not _HOST.fullmatch(host) or port == 0 or not parts.path:
         return f"the address names no {'repository' if host and not parts.path else 'host'}"
     if (parts.username or "").startswith("-"):

@@ -74,10 +74,12 @@ def moment(
         text = text.removesuffix(_AGO).replace(" ", "")
     if not text:
         return None
+
     if _UNIX_TIME.fullmatch(text):
         raise InvalidInput(f"{text} looks like a Unix time", remedy=f"write {_TIMES}")
     if _LENGTH.fullmatch(text):
         return now - timedelta(seconds=seconds(text))
+
     precision = next(length for form, length in _PRECISIONS if form.search(text))
     try:
         at = _read(text.replace(" UTC", "Z"), now, zone, is_end=is_end)
