@@ -36,6 +36,7 @@ def named(control: Control, network: str, name: str) -> Socket | None:
     """
     sockets = control.store.sockets.matching(network=network)
     candidates = [socket for socket in sockets if socket.spec.name == name]
+
     # A send to a processor with one socket must not reach another task when a second network
     # gets a processor of that name.
     of_processors = [socket for socket in sockets if socket.processor == name]
@@ -46,6 +47,7 @@ def named(control: Control, network: str, name: str) -> Socket | None:
             for socket in of_processors
             if sizes[socket.network] == 1 and socket.spec.name != name
         ]
+
     candidates = control.store.environments.originals_first(
         candidates, lambda socket: socket.network
     )
@@ -64,6 +66,7 @@ def in_recipes(specs: Sequence[NetworkSpec], text: str) -> str:
     network, name = split_name(text)
     of_processors = []
     of_tasks = []
+
     for spec in (spec for spec in specs if network in ("", spec.name)):
         for processor in spec.processors:
             for socket in processor.sockets:
@@ -72,6 +75,7 @@ def in_recipes(specs: Sequence[NetworkSpec], text: str) -> str:
                     of_processors.append(address)
                 elif socket.name == name:
                     of_tasks.append(address)
+
     addresses = of_processors or of_tasks
     _refuse_several(name, addresses)
     if not addresses:
@@ -95,15 +99,18 @@ def missing_task(control: Control, network: str, name: str, error: NotFound) -> 
     if not (sockets or network or has_socket(name)):
         remedy = f"apply your app first: {apply_command(control.environment)} MODULE:APP"
         return NotFound("socket", name, noun="task", remedy=remedy)
+
     if network and not sockets and (control.environment or control.store.environments.of(network)):
         return _without_copy(control, network, name)
     if network and not sockets and words(control) == OF_APPS:
         return _in_unknown_app(control, network, name)
     if error.kind != "socket" or words(control, network) == OF_RECIPES:
         return error
+
     if inside := [socket for socket in sockets if name in (socket.processor, socket.network)]:
         remedy = f"name one of its tasks: {first_of([socket.spec.name for socket in inside], 10)}"
         return NotFound("socket", name, message=f'"{name}" is not a task', remedy=remedy)
+
     known = [socket.name if has_socket(name) else socket.spec.name for socket in sockets]
     near = nearest(name, known)
     return NotFound("socket", name, near=near, noun="task", remedy="flowctl ls tasks")
@@ -133,10 +140,12 @@ def missing_processor(control: Control, network: str, name: str, error: NotFound
             noun = words(control, socket.network).socket
             remedy = f'{name} is a {noun}; name its processor, "{socket.processor}"'
             return NotFound("processor", name, near=error.near, remedy=remedy)
+
     if names := [processor.name for processor in control.store.flows.processors(name)]:
         noun = with_article(words(control, name).network)
         remedy = f"{name} is {noun}; name one of its processors: {first_of(names, 10)}"
         return NotFound("processor", name, near=error.near, remedy=remedy)
+
     near = "" if error.near else nearest(name, [socket.spec.name for socket in sockets])
     if near and words(control, network) == OF_APPS:
         noun = "task or processor"

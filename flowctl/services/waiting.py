@@ -78,19 +78,24 @@ def until(
     sentence = ""
     blocked_at = math.inf
     lines = ProgressLines(on_change, clock.monotonic)
+
     for _ in poll(PAUSES._replace(cap=longest)):
         state = probe()
         now = clock.monotonic()
         if state.done:
             return state.sentence
+
         if state.sentence != sentence:
             sentence = state.sentence
             blocked_at = math.inf
         lines.show(sentence)
+
         blocked_at = min(blocked_at, now) if state.is_blocked else math.inf
         if now - blocked_at >= state.grace:
             raise Refused(sentence, remedy=state.best_remedy())
+
         if (timeout and now - began >= timeout) or not until_deadline():
             spent = timeout or round(now - began, 1)
             raise TimedOut(f"after {spent:g} s: {sentence}", remedy=state.best_remedy())
+
     raise AssertionError

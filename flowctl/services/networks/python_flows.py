@@ -203,8 +203,10 @@ def _application(
     }
     values = {"network": framework, "source": source}
     upload_workspace(values, project)
+
     base = recipe_reading.layer_of(_with_both(values), f"--{framework} {target}", project)
     discovered = recipe_reading.from_layers([base, *files], outside, discovery.find)
+
     network = original_of(discovery.network.name)
     for file in files:
         if (name := file.name(outside)) not in ("", network, discovery.network.name):
@@ -212,6 +214,7 @@ def _application(
                 f"{file.source} is for network {name}, but the application uses {network}",
                 remedy="remove `network` from the file",
             )
+
     named = replace(discovered, spec=replace(discovered.spec, name=discovery.network.name))
     return recipe_reading.with_findings(named, discovery)
 
@@ -236,15 +239,18 @@ def _imported_layer(location: str) -> Layer:
     if not (module_name and colon and name):
         remedy = "write module:app or module:Class"
         raise InvalidInput(f'"{location}" does not name a class or an App', remedy=remedy)
+
     with _importing_from(Path.cwd(), Path.cwd() / "src"), sending.installed(sending.Refusing()):
         module = _import_module(module_name.removesuffix(".py").replace("/", "."))
         declared = getattr(module, name, None)
         if isinstance(declared, App | type):
             return _declared_layer(declared)
+
     if any(kind.__module__ == "celery.app.base" for kind in type(declared).__mro__):
         raise InvalidInput(
             f"{location} is a Celery application", remedy=f"write --celery {location}"
         )
+
     apps = [key for key, value in vars(module).items() if isinstance(value, App)]
     classes = [key for key, value in vars(module).items() if isinstance(value, type)]
     near = nearest(name, apps + classes) or next(iter(apps), "")

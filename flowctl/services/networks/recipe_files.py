@@ -90,6 +90,7 @@ def plan_change(draft: Draft, path: str) -> FileChange:
             f"{file} is the recipe of network {present.name}, not {draft.network}",
             remedy="choose another file",
         )
+
     try:
         target = drafted.rebase(draft, present, 0).spec
     except Conflict as error:
@@ -98,11 +99,13 @@ def plan_change(draft: Draft, path: str) -> FileChange:
         raise Conflict(
             f"{file} differs in what the draft changes: {what}", remedy=remedy
         ) from error
+
     after = rewrite_recipe(text, target, folder=str(folder), auto_concurrency=usable_cores())
     if after is None:
         raise Refused(
             f"{file} cannot be changed line by line", remedy="save the draft in a new file"
         )
+
     return FileChange(file, text, after)
 
 

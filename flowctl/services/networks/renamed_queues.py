@@ -114,12 +114,14 @@ def move_notes(changes: Changes) -> list[str]:
     olds_by_processor: dict[str, list[str]] = {}
     for old, new in moved.items():
         olds_by_processor.setdefault(processor_of(SocketName(new)), []).append(old)
+
     notes = [
         f"{first_of(olds)} move to {processor}, with their waiting calls, keys and senders"
         if olds[1:]
         else f"{olds[0]} moves to {moved[olds[0]]}, with its waiting calls, keys and senders"
         for processor, olds in olds_by_processor.items()
     ]
+
     added = {change.name: change.after for change in changes.of("socket", "add")}
     specs = {name: added[name] for name in moved.values()}
     return notes + _order_notes(
@@ -256,17 +258,20 @@ def _move(
 ) -> int:
     """Move the messages of a former queue; delete it if it is empty after the grace period."""
     reach("plug.renamed")
+
     if depth.ready or depth.delayed or depth.held:
         queues.declare(control, [new])
         delayed = backlog.move_delayed(control, old, new.name) if new.max_length else 0
         if delayed and not (depth.ready or depth.held):
             return delayed
+
         try:
             return delayed + backlog.move(control, old, new.name, limit=new.max_length)
         except PublishFailed as error:
             if not error.is_full:
                 raise
             return 1  # some may have moved, and the scheduler continues while any do
+
     if not depth.unacked and is_grace_over:
         control.broker.delete(old)
     return 0

@@ -45,10 +45,12 @@ def find(control: Control, name: str = "") -> Rollout:
         for rollout in list_rollouts(control, network, processor)
         if not at or version == str(rollout.version)
     ]
+
     if not matching:
         refuse_unknown(control, "" if processor else network)
         message = f"{name or scope(control) or 'this cluster'} has no rollout"
         raise NotFound("rollout", name, message=message, remedy="flowctl ls rollouts lists them")
+
     active = [rollout.name for rollout in matching if rollout.is_active]
     if len(active) > 1:
         raise InvalidInput(f"several rollouts are active: {first_of(active)}", remedy="name one")

@@ -204,6 +204,7 @@ def of_function(control: Control, module: str, task: str, network: str = "") -> 
         (processor.network, processor.name): processor.spec.source.module
         for processor in control.store.flows.processors(named)
     }
+
     known = []
     sockets = control.store.environments.originals_first(
         control.store.flows.sockets(named), attrgetter("network")
@@ -214,6 +215,7 @@ def of_function(control: Control, module: str, task: str, network: str = "") -> 
         if function == task and module in (module_path, module_path.partition(":")[0]):
             return socket
         known.append(f"{module_path}.{function}")
+
     name = f"{module}.{task}"
     raise NotFound("function", name, near=nearest(name, known), remedy="flowctl ls sockets")
 
@@ -260,6 +262,7 @@ def task(control: Control, address: str) -> tuple[Task, list[Socket]]:
     ]
     if not users and has_socket(name):  # its function has another name, or is not loaded
         users = control.store.sockets.matching(network=network, name=name)
+
     users = control.store.environments.originals_first(users, attrgetter("network"))
     owners = sorted({address_of(user.network, user.processor) for user in users})
     if len(owners) > 1:
@@ -267,17 +270,20 @@ def task(control: Control, address: str) -> tuple[Task, list[Socket]]:
             f"{len(owners)} processors have a task {name}: {', '.join(owners)}",
             remedy=f"name one, such as {owners[0]}.{name.rpartition('.')[2]}",
         )
+
     if not users and (named := as_task(control, address)):
         users = [named]
     if not users:
         known = [loaded.name for loaded in tasks(control)]
         raise NotFound("task", name, near=nearest(name, known), remedy="flowctl ls tasks")
+
     if users[0].task is None and not users[0].spec.task:  # such as an approval
         remedy = f"flowctl show processor {address_of(users[0].network, users[0].processor)}"
         raise NotFound("task", name, message=f"{name} has no function", remedy=remedy)
     if users[0].task is None:
         message = f"no worker has loaded the code of task {name}"
         raise NotFound("task", name, message=message, remedy=f"flowctl why {address}")
+
     return users[0].task, users
 
 
@@ -288,6 +294,7 @@ def override(control: Control, name: str, code: str) -> Task:
     network = users[0].network
     name = socket_name(loaded.processor, loaded.name)
     control.may_write(Right.DEVELOP, network)
+
     change_log.record_network_change(
         control,
         network,

@@ -170,6 +170,7 @@ def due(control: Control) -> Due:
     for entry in _own_changes(control):
         if entry.undoes or entry.undone_by or entry.action in (FOLLOW, SAME_FILES):
             continue
+
         _refuse_other_environment(control, entry, "undo")
         of_command = _of_same_command(control, entry)
         if undoable := [one for one in of_command if one.can_be_undone and one.action != WITHDRAW]:
@@ -177,9 +178,11 @@ def due(control: Control) -> Due:
                 if _concerns_additions(control, one):
                     raise _withdrawal_refusal(one, "undo")
             return Due(entries=undoable, made=entry, over=over)
+
         if entry.action == WITHDRAW:
             raise _withdrawal_refusal(entry, "undo")
         over = over or entry
+
     raise NotFound("change", "", message="there is nothing to undo", remedy="flowctl history")
 
 
@@ -197,15 +200,19 @@ def due_again(control: Control) -> Due:
     )
     undos = {entry.undone_by for entry in undone}
     newest = next((entry for entry in of_user if entry.id in undos), None)
+
     if newest is None:
         raise NotFound("change", "", message="there is nothing to redo", remedy="flowctl history")
     _refuse_other_environment(control, newest, "redo")
+
     numbers = {entry.id for entry in _of_same_command(control, newest)}
     entries = [entry for entry in undone if entry.undone_by in numbers]
+
     for entry in entries:
         rollout = _withdrawn_rollout(control, entry)
         if (rollout and rollout.version == entry.version) or _concerns_additions(control, entry):
             raise _withdrawal_refusal(entry, "redo")
+
     return Due(entries=entries, made=newest)
 
 
@@ -323,14 +330,17 @@ def _reverse_move(control: Control, entry: Entry, shift: Shift, *, is_redo: bool
     source = shift.source if is_trash(shift.source) else history.present(shift.source, entry.at)
     shift = replace(shift, source=source, target=target)
     change_log.check_locks(control, (*entry.objects, f"queue/{source}"))
+
     if is_redo:
         _move_again(control, entry, shift)
         return
+
     if is_trash(shift.target):
         queues.ensure(control, [shift.source])
         count = trash.bring_back(control, entry, shift)
     else:
         count = _move_back(control, entry, shift)
+
     control.store.journal.add(
         _reversal_entry(
             control, entry, f"{plural(count, 'message')} back to {shift.source}", is_redo=False

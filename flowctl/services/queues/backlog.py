@@ -152,10 +152,12 @@ def move(
     """
     if _is_requested(control) or not _is_return(control, source, target):
         return _move(control, source, target, ids, limit)
+
     pages = _selected_pages(control, source, ids, limit)
     # First, so that no worker receives a message whose call counts as ended.
     returning = _returning_ids(control, source, target, pages)
     control.store.traffic.retries.restore(returning)
+
     try:
         return _move(control, source, target, ids, limit)
     except (NotFound, PublishFailed) as error:
@@ -164,6 +166,7 @@ def move(
         if isinstance(error, NotFound) or not error.is_full:
             end_trashed(control, source)
             raise
+
     move_when_room(control, source, target, returning)
     return len(returning)
 
@@ -202,6 +205,7 @@ def _returning_ids(
     """
     ids: list[str] = []
     replaced: list[str] = []
+
     for page in pages:
         keyed = {message.id: message.sent_at for message in page if message.keyed}
         outdated = control.store.traffic.retries.find_sent_again(keyed) if keyed else set()
@@ -209,10 +213,12 @@ def _returning_ids(
             outdated |= control.store.traffic.retries.find_finished(
                 [message.id for message in page]
             )
+
         returning = [message for message in page if message.id not in outdated]
         expect(control, target, returning)
         ids += [message.id for message in returning]
         replaced += outdated
+
     if replaced:
         delete(control, source, replaced)
     return ids

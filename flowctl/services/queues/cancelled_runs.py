@@ -46,6 +46,7 @@ def letters_to_send(
         if not size or len(sendable) >= limit or len(letters) < size:
             break
         size *= 2
+
     if ids or not sendable:
         refuse_replayed(replayed)
     if chosen and not sendable:
@@ -54,6 +55,7 @@ def letters_to_send(
             describe_cause(call_id, is_step=bool(chosen[0].canvas)),
             remedy=f"{_remedy(chosen[0])}, and `flowctl errors rm {call_id}` deletes it",
         )
+
     return sendable[: limit or None]
 
 
@@ -86,16 +88,19 @@ def describe_left_out(
     """
     if not is_dead(queue):
         return ""
+
     letters: list[Message] = []
     with suppress(NotFound):  # nothing was ever in the queue
         letters = list(chain.from_iterable(control.broker.browse(queue)))
     chosen = [letter for letter in letters if not ids or letter.id.startswith(tuple(ids))]
     cancelled = cancelled_ids(control, network_of(target or queue), chosen)
+
     sentences = []
     if replayed := _replays(control, [letter for letter in chosen if letter.id not in cancelled]):
         run_ids = sorted({run_id for runs in replayed.values() for run_id in runs})
         count = plural(len(replayed), "dead letter")
         sentences.append(f"{count} left out, already {replayed_text(run_ids)}")
+
     if not cancelled:
         return "".join(sentences)
     left_out = [letter for letter in chosen if letter.id in cancelled]

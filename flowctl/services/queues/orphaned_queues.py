@@ -61,6 +61,7 @@ def record(control: Control, queues: Iterable[QueueName]) -> None:
     now = control.clock.now()
     note = "it has no consumer, and messages wait in it"
     rows_ = [_row(name) for name in queues]
+
     control.store.events.add(
         [
             Event(

@@ -187,6 +187,7 @@ def find(control: Control, requested: str, *, dead: bool = False) -> QueueName:
     queue = QueueName(name)
     if any(row.network == in_environment(network_of(queue), control.environment) for row in rows):
         queue = _in_environment(control, queue)
+
     allowed = [row for row in rows if row.role == "dead" or not dead]
     names = (queue, dead_queue(queue)) if dead else (queue,)
     by_full_name = [row.name for row in allowed if row.name in names]
@@ -195,14 +196,17 @@ def find(control: Control, requested: str, *, dead: bool = False) -> QueueName:
         for row in allowed
         if (not network or row.network == network) and _has_name(row, name, dead=dead)
     ]
+
     known = [row.name for row in rows]
     is_unknown = not (by_full_name or by_socket_or_plug or queue in known)
     if is_unknown and has_socket(name) and backlog.depths(control, [queue]):
         return queue  # it still exists after the removal of its socket or plug
+
     short_name, suffix = split_socket(SocketName(name))  # `price`, or `price.dead`
     may_be_task = is_unknown and suffix in ("", "dead")
     if may_be_task and (task := task_lookup.named(control, network, short_name)):
         return dead_queue(task.queue) if dead or suffix else task.queue
+
     return _only_match(
         by_full_name or control.store.environments.originals_first(by_socket_or_plug, network_of),
         requested,
@@ -389,6 +393,7 @@ def move(
     """
     control.may_write(Right.OPERATE, network_of(source), network_of(target))
     change_log.check_locks(control, [f"queue/{source}", f"queue/{target}"])
+
     if source == target:
         raise InvalidInput("source and target are the same queue")
     if target not in model_queue_names(control):
@@ -396,15 +401,18 @@ def move(
             f"{target} has no consumer: its task or connection was removed",
             remedy="flowctl ls queues",
         )
+
     named = full_ids(control, source, ids) or None
     ensure(control, [source, target])
     command = " ".join(["flowctl queue move", source, target, *ids])
     undoable_ids = named or _undoable_ids(control, source, limit)
+
     if is_dead(source) or not undoable_ids:
         if not (count := _move(control, source, target, named, limit)):
             return 0
         _note(control, "move", command, [source, target], f"{plural(count, 'message')} moved")
         return count
+
     shift = Shift(source=source, target=target, ids=tuple(undoable_ids))
     number = change_log.begin(control, "move", command, shift) if control.author else 0
     count = backlog.move(control, source, target, ids=undoable_ids)
@@ -450,6 +458,7 @@ def return_letters(
     letters_by_origin: dict[QueueName, list[Message]] = {}
     for letter in letters:
         letters_by_origin.setdefault(present_origin(letter.origin), []).append(letter)
+
     present = model_queue_names(control)
     if letters_by_origin and socket_queue not in present:
         noun = object_names.words(control, network_of(dead)).socket
@@ -457,6 +466,7 @@ def return_letters(
             f"the {noun} of {dead} was removed",
             remedy=f"flowctl queue move {dead} QUEUE, or purge it",
         )
+
     ensure(control, [*letters_by_origin, socket_queue])
     letters_by_target: dict[QueueName, list[Message]] = {}
     for origin, group in letters_by_origin.items():
@@ -464,6 +474,7 @@ def return_letters(
         letters_by_target.setdefault(origin if origin in present else socket_queue, []).extend(
             group
         )
+
     return {
         target: send_again(control, dead, target, group)
         for target, group in letters_by_target.items()
@@ -480,6 +491,7 @@ def send_again(
     unsent_ids = ids
     if not ids:
         return 0
+
     backlog.expect(control, target, letters)
     # RabbitMQ hides some or all messages while another process reads the queue.
     for _ in poll(_PAUSES_FOR_HIDDEN_MESSAGES, attempts=5):
@@ -488,6 +500,7 @@ def send_again(
             unsent_ids = [name for name in unsent_ids if name not in ended]
         else:  # first: an outcome of a call recorded as failed would be ignored
             traffic.retries.reopen(ids)
+
         try:
             count += backlog.move(control, dead, target, ids=unsent_ids) if unsent_ids else 0
         except PublishFailed as error:
@@ -495,8 +508,10 @@ def send_again(
                 raise
             backlog.move_when_room(control, dead, target, unsent_ids)
             return len(ids)
+
         if count >= len(ids) or not unsent_ids:
             break
+
     return count
 
 
@@ -528,6 +543,7 @@ def full_ids(control: Control, queue: QueueName, ids: Sequence[str]) -> list[str
     """
     if not ids:
         return []
+
     present = dict.fromkeys(message.id for message in all_messages(control, queue, 0))
     whole_ids: list[str] = []
     for requested_id in ids:
@@ -537,12 +553,14 @@ def full_ids(control: Control, queue: QueueName, ids: Sequence[str]) -> list[str
             if is_whole
             else [name for name in present if name.startswith(requested_id)]
         )
+
         if not matches:
             remedy = f"flowctl queue peek {queue}"
             raise NotFound("message", requested_id, near=suggest_id(requested_id), remedy=remedy)
         if len(matches) > 1:
             raise InvalidInput(f"{len(matches)} messages begin with {requested_id}")
         whole_ids += matches
+
     return whole_ids
 
 

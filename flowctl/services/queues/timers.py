@@ -68,9 +68,11 @@ class Dispatcher:
     def _publish(self, fired: Sequence[Timer]) -> None:
         if not fired:
             return
+
         reach("timer.fired")
         control = self._control
         reasons = {}
+
         try:
             control.broker.publish([timer.outgoing for timer in fired], timeout=PUBLISH_TIMEOUT)
         except PublishFailed as error:
@@ -84,11 +86,13 @@ class Dispatcher:
             control.store.timers.record_sent([], repeats)
             raise
         reach("timer.published")
+
         sent = [timer for timer in fired if timer.message.id not in reasons]
         # Others stay in the outbox: the scheduler knows what to do if their queue was deleted or
         # renamed.
         refused = [timer for timer in fired if reasons.get(timer.message.id) in FULL]
         control.store.timers.record_sent(sent, refused)
+
         again_at = control.clock.monotonic() + FULL_PAUSE
         self._full |= {timer.queue: again_at for timer in refused}
 
@@ -127,20 +131,24 @@ class CancelledTimers:
             self._revision = None
             self._unapplied = None
             self._recheck_at = now + RECHECK
+
         count = 0
         while revision != self._revision:
             if self._unapplied is None:
                 self._unapplied = revision, *store.traffic.cancels.cancelled_after(self._position)
                 self._late_at = inf if self._network else now + _LATE_AFTER
             read_revision, position, keys = self._unapplied
+
             if keys and not self._is_confirmed(position):
                 # Such a worker would run the call, and even before its time.
                 return count + (self._run_networks(revision) if now >= self._late_at else 0)
+
             count += self._apply(self._own(keys)) if keys else 0
             self._by_network.clear()
             self._position = position
             self._revision = read_revision
             self._unapplied = None
+
         return count
 
     def _is_confirmed(self, position: int) -> bool:

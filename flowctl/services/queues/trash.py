@@ -41,18 +41,22 @@ def throw(
     trash = Trash(queue=target, origin=queue, at=control.clock.now(), who=who, entry=0)
     shift = Shift(source=queue, target=target)
     action = "purge" if ids is None else "remove"
+
     number = change_log.begin(control, action, command, shift, trash)
     reach("trash.recorded")
+
     control.broker.declare([QueueSpec(name=target)])
     if ids is None:
         count = move_all(control, queue, target, progress)
     else:
         count = backlog.move(control, queue, target, ids=ids)
     reach("trash.moved")
+
     if count:
         backlog.end_trashed(control, target)
     else:
         _forget(control, target)
+
     summary = f"{plural(count, 'message')} moved to the trash"
     control.store.journal.record_result(number, summary, final=not count)
     return count
@@ -66,8 +70,10 @@ def bring_back(control: Control, entry: Entry, shift: Shift) -> int:
     """
     if shift.target not in {trash.queue for trash in control.store.journal.trash()}:
         raise Conflict(f"the messages of change {entry.id} no longer exist: its trash was emptied")
+
     if not entry.result:  # it was interrupted, maybe before its first message moved
         control.broker.declare([QueueSpec(name=shift.target)])
+
     try:
         count = move_all(control, shift.target, shift.source)
     except NotFound as error:
@@ -78,6 +84,7 @@ def bring_back(control: Control, entry: Entry, shift: Shift) -> int:
             remedy=f"flowctl queue move {shift.target} OTHER",
         ) from error
     reach("trash.returned")
+
     _forget(control, shift.target)
     return count
 

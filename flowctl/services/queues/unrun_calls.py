@@ -139,15 +139,18 @@ def give_up(control: Control, queue: QueueName, letters: Sequence[tuple[Call, Me
     traffic = control.store.traffic
     if not (letters and traffic.unrun_calls.collectors(network).by_name):
         return
+
     destinations = _Destinations(control, network)
     if (socket := destinations.sockets.get(name)) is None:
         return
+
     cancelled = cancelled_ids(control, network, [letter for _, letter in letters])
     ids = [call.id for call, _ in letters]
     fired = traffic.joins.find_fired(ids)
     passed = traffic.streams.passed(ids)
     present_origin = origin_finder(control, queue)
     present = {"network": network, "socket": name, "finished_at": control.clock.now()}
+
     ends = {
         call.id: given_up(
             letter,
@@ -161,6 +164,7 @@ def give_up(control: Control, queue: QueueName, letters: Sequence[tuple[Call, Me
         for call, letter in letters
         if call.id not in cancelled
     }
+
     traffic.unrun_calls.give_up(ends)
     _publish(control, [sent for after in ends.values() for sent in after.outgoing], ())
 
@@ -211,6 +215,7 @@ def _end(
     """End the calls of these messages with a failure; None is for the broker's dead letters."""
     network = network_of(queue)
     destinations = _Destinations(control, network)
+
     for page in pages:
         for start in range(0, len(page), BATCH):
             ending = [
@@ -220,6 +225,7 @@ def _end(
             ]
             if not ending:
                 continue
+
             cancelled = cancelled_ids(control, network, [message for message, _, _ in ending])
             calls = [
                 UnrunCall(
@@ -229,6 +235,7 @@ def _end(
                 )
                 for message, origin, reason in ending
             ]
+
             try:
                 outgoing, answers = control.store.traffic.unrun_calls.end_unrun(calls)
             except StateDenied as error:
@@ -326,6 +333,7 @@ class _Destinations:
         outbound = [plug for plug in self.plugs if plug.spec.source == name]
         outbound_links = [plug for plug in self._links if plug.spec.source == name]
         socket = self.sockets.get(name)
+
         return Destination(
             queue=queue,
             network=self._network,

@@ -112,14 +112,17 @@ def other_tags(control: Control, selector: Selector, selected: Sequence[Call]) -
     """Return the other values of a selector's tags to which some of the selected calls belong."""
     if not selector:
         return []
+
     by_run = defaultdict[RunId, set[str]](set)
     for call in selected:
         by_run[call.run_id].add(call.id)
+
     others: set[str] = set()
     for run_id, ids in by_run.items():
         receivers = control.store.tags.receivers(run_id)
         if not tagged_calls.other_tags({tag for tag, _ in receivers}, selector):
             continue
+
         descent = links(control, control.store.traffic.calls.run(run_id))
         related = tagged_calls.reachable(ids, tagged_calls.earlier_calls(descent))
         related |= tagged_calls.reachable(ids, tagged_calls.later_calls(descent))
@@ -129,4 +132,5 @@ def other_tags(control: Control, selector: Selector, selected: Sequence[Call]) -
             if call_id in related or any(tagged_calls.matches(tag, term) for term in selector)
         }
         others.update(tagged_calls.other_tags(tags, selector))
+
     return sorted(others)

@@ -64,6 +64,7 @@ def runs(
     to_come: dict[str, int] = {}
     """How many calls of each run that was yielded are still to be read."""
     calls_read = 0
+
     for page in _runs_of_calls(control, replace(having, network=network), final_before):
         unknown = {run_id for run_id, _ in page if run_id not in to_come}
         totals = {run.id: run for run in records.run_totals(list(unknown))} if unknown else {}
@@ -73,11 +74,13 @@ def runs(
                     continue
                 to_come[run_id] = totals[run_id].calls
                 yield totals[run_id]
+
             to_come[run_id] -= 1
             # Forget a run after its last call, only to save memory. A recent run is kept: records
             # that its total lacks may still appear, and it would be yielded twice.
             if to_come[run_id] <= 0 and is_old:
                 del to_come[run_id]
+
         calls_read += len(page)
         if 0 < far <= calls_read:
             return

@@ -75,6 +75,7 @@ def no_match(control: Control, call_filter: CallFilter) -> NotFound:
         if network:
             message += f" in {words(control, network).network} {network}"
         return NotFound("run", text, message=message, remedy=remedy)
+
     name = f"@{call_filter.version}"
     known = control.store.traffic.calls.versions(CallFilter(ran_by=call_filter.ran_by))
     if call_filter.version in known:
@@ -86,6 +87,7 @@ def no_match(control: Control, call_filter: CallFilter) -> NotFound:
         )
     else:
         remedy = "check the name: flowctl ls calls"
+
     return NotFound("call", name, message=f"version {name} ran no such call", remedy=remedy)
 
 

@@ -36,19 +36,23 @@ def resolve(control: Control, call_filter: CallFilter) -> tuple[CallFilter, str,
     _check(control, call_filter.input_text)
     spellings = _spellings(call_filter.input_text)
     newest_first = replace(call_filter, input_text="", sort="", ascending=False, limit=_PAGE)
+
     end = SystemClock.monotonic() + SECONDS
     matches: list[str] = []
     searched = 0
     unreadable = 0
     cursor = None
+
     while True:
         page, cursor = control.store.traffic.calls.search_inputs(newest_first, spellings, cursor)
         matches += [call_id for call_id, has_text in page if has_text]
         unreadable += sum(has_text is None for _, has_text in page)
         searched += len(page)
+
         is_at_limit = searched >= MOST_SEARCHED or len(matches) >= MOST_MATCHES
         if cursor is None or is_at_limit or SystemClock.monotonic() > end:
             break
+
     note = _describe(searched, unreadable, cursor[0] if cursor else None, control.clock.now())
     return replace(call_filter, input_text="", ids=tuple(matches)), note, not (cursor or unreadable)
 

@@ -61,10 +61,12 @@ def ids_of_send(
     ids = call_ids(scope or socket.scope_of_keys, options.key, positions)
     if not options.key:
         return ids
+
     control.may_send(socket.network, socket.name)
     keys = control.store.traffic.keys
     network = socket.network
     present = {id_: id_ for id_ in ids}
+
     # Messages are accepted while the database is unavailable. Callers cannot use a key again.
     with suppress(StateUnavailable, StateDenied), within(TIMEOUT):
         present = keys.present(network, ids)
@@ -74,4 +76,5 @@ def ids_of_send(
         cancelled = keys.cancelled_unstarted(recipient, list(present.values()), confirmed=True)
         if free := {first: last for first, last in present.items() if last in cancelled}:
             present |= keys.renew(network, free, options.delay)
+
     return [present[id_] for id_ in ids]

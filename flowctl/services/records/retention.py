@@ -161,11 +161,13 @@ def collect_now(control: Control, selected: Sequence[Age], network: str = "") ->
     control.refuse_readonly()
     now = control.clock.now()
     kept = {age.kind: age.seconds for age in ages(control)}
+
     for age in selected:
         if age.kind in ("calls", "trash"):
             control.may_write(Right.OPERATE, *([network] if network else control.limits()))
         else:
             control.may_write()
+
         if age.seconds >= kept[age.kind]:
             continue
         if age.kind == "calls":
@@ -174,6 +176,7 @@ def collect_now(control: Control, selected: Sequence[Age], network: str = "") ->
         elif age.kind == "trash":
             thrown = control.store.journal.trash(_before(now, age))
             change_log.check_locks(control, (f"queue/{record.origin}" for record in thrown))
+
     collected = collect(control, [age for age in selected if age.kind != VALUES], network)
     # For a user, all unused values go at once: their retention time only spreads the work of the
     # scheduler.
@@ -182,6 +185,7 @@ def collect_now(control: Control, selected: Sequence[Age], network: str = "") ->
         for age in selected
         if age.kind == VALUES
     ]
+
     if counts := ", ".join(f"{part.kind}: {part.count:,}" for part in collected if part.count):
         result = f"old records deleted ({counts})"
         change_log.note(control, "gc", "flowctl gc", (), result, network=network)
@@ -219,14 +223,17 @@ def _dead_letter_sockets(control: Control, before: datetime, network: str) -> De
         calls := control.store.traffic.calls.representatives(older, renamed_queues.times(control))
     ):
         return NO_LETTERS
+
     flows = control.store.flows
     sockets_by_call = renamed_queues.present_sockets(control, calls)
     sockets = set(sockets_by_call.values())
     removed = sockets - {(socket.network, socket.name) for socket in flows.sockets()}
     plugs = [plug for plug in flows.plugs() if plug.spec.kind is PlugKind.ERROR]
     doubtful = removed | (sockets & {(plug.network, plug.spec.source) for plug in plugs})
+
     with_letters = _with_dead_letters(control, sockets)
     possible = with_letters | (sockets - doubtful)
+
     names = [(queue_of(call.network, call.socket), sockets_by_call[call.id]) for call in calls]
     return DeadLetterSockets(
         seen=frozenset(name for name, socket_key in names if socket_key in with_letters),
@@ -288,6 +295,7 @@ def _remove_calls(
         forgotten_before = min(before, control.clock.now() - LONGEST_QUEUED)
         traffic.runs.forget_cancelled(forgotten_before)
         traffic.cancels.forget_dropped(forgotten_before)
+
     traffic.entries.expire(before, network)
     total = traffic.calls.expire(
         before,
@@ -296,6 +304,7 @@ def _remove_calls(
         letters=_dead_letter_sockets(control, before, network),
         turns=takewhile(lambda _: has_time(), poll(_PAUSE)),
     )
+
     if has_time():
         _remove_unused_tags(control, before, network)
     return total

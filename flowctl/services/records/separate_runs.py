@@ -28,14 +28,17 @@ def started_by(control: Control, calls: Sequence[Call]) -> SeparateRuns:
         notes = control.store.events.notes([call.id for call in calls], STARTED_RUNS)
     except StateDenied:  # an account that may only call
         return NO_SEPARATE_RUNS
+
     started = [(sender, *read_started(note)) for sender, note in notes]
     named = ((run_id, sender) for sender, run_ids, _ in started for run_id in run_ids)
     senders = dict(islice(named, _MOST_READ))
+
     states = control.store.traffic.runs.states(senders)
     statuses = {run_id: state.status for run_id, state in states.items()}
     runs = [
         SeparateRun(id=run_id, status=statuses.get(run_id, RunStatus.UNKNOWN), sender=sender)
         for run_id, sender in senders.items()
     ]
+
     runs.sort(key=lambda run: run.status not in OPEN)
     return SeparateRuns(sum(count for _, _, count in started), tuple(runs))

@@ -21,6 +21,7 @@ def with_tags(control: Control, lines: Sequence[Line]) -> list[Line]:
     for line in lines:
         if line.run_id:
             call_ids[line.run_id].add(line.call_id)
+
     texts: dict[tuple[str, str], str] = {}
     for run_id, of_run in (tags.of_runs(control, call_ids) if call_ids else {}).items():
         if call_tags.are_common(of_run):
@@ -28,6 +29,7 @@ def with_tags(control: Control, lines: Sequence[Line]) -> list[Line]:
         else:
             by_call = call_tags.of_calls(control, run_id, call_ids[run_id])
         texts |= {(run_id, call_id): tags_text(own) for call_id, own in by_call.items()}
+
     return [
         replace(line, tags=text) if (text := texts.get((line.run_id, line.call_id))) else line
         for line in lines

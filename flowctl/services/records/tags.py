@@ -63,12 +63,14 @@ def recording(
     """
     at = control.clock.now() + timedelta(seconds=delay)
     tags = control.store.tags
+
     if len(made) == 1:
         yield made
         if not (has_reply and has_reply()):
             with suppress(FlowError), within(_WRITE_TIMEOUT):
                 tags.add_ahead(_rows(socket, made, _with_inputs(control, socket, made)), at)
         return
+
     with suppress(FlowError), within(_WRITE_TIMEOUT):
         with_inputs = _with_inputs(control, socket, made)
         add = tags.add if made[0].keyed or str(made[0].run_id) != made[0].id else tags.add_new
@@ -77,6 +79,7 @@ def recording(
         checksum = paths_checksum(socket.spec.tags)
         complete = {m.id for m in made if m.id in with_inputs and not ids_in(m.body)}
         made = [structs.replace(m, tags=(), tagged=checksum * (m.id in complete)) for m in made]
+
     try:
         yield made
     except (PublishFailed, BrokerDenied) as error:  # after other errors, they may have arrived

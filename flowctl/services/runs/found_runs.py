@@ -71,6 +71,7 @@ def describe(control: Control, match: Match) -> FoundRun:
     runs: list[Run] = []
     with suppress(NotFound):
         runs = run_states.with_continuations(control, run_states.read(control, match.run_id))
+
     locations = [location for run in runs for location in _unfinished_locations(control, run)]
     if not locations:
         locations = (
@@ -78,6 +79,7 @@ def describe(control: Control, match: Match) -> FoundRun:
         )
     # `RunStatus` is declared by precedence: the first location gives the run its status.
     locations.sort(key=lambda location: [*RunStatus].index(location.status))
+
     first = _first_call(control, match.run_id)
     totals = control.store.traffic.calls.run_totals([match.run_id])
     return FoundRun(
@@ -161,12 +163,14 @@ def _sent_calls(control: Control, run_id: RunId) -> tuple[list[Call], list[Call]
     unrecorded: list[SentCall] = []
     with suppress(StateDenied):  # an account that may only call
         unrecorded = traffic.runs.unrecorded(run_id, _MOST_SENT)
+
     target = cache(partial(target_of, control))
     candidates = [
         Cancellable(sent.id, Recipient(*target(sent.queue)), run_id, cleans_up=bool(sent.cleans_up))
         for sent in unrecorded
     ]
     cancelled = traffic.cancels.find_cancelled(candidates, confirmed=True)
+
     to_run: list[Call] = []
     dropped: list[Call] = []
     for sent in unrecorded:
@@ -184,6 +188,7 @@ def _sent_calls(control: Control, run_id: RunId) -> tuple[list[Call], list[Call]
         (dropped if sent.id in cancelled and not cancelled[sent.id].is_alone else to_run).append(
             call
         )
+
     return to_run, dropped
 
 
@@ -215,6 +220,7 @@ def _failed_locations(control: Control, unfinished: Sequence[Call]) -> Iterator[
     failed_or_cancelled = [
         call for call in unfinished if call.status in statuses and not _is_skipped(call)
     ]
+
     retried: Collection[CallId] = ()
     with suppress(StateDenied):  # an account that may only call
         retried = (
@@ -222,6 +228,7 @@ def _failed_locations(control: Control, unfinished: Sequence[Call]) -> Iterator[
             if failed_or_cancelled
             else ()
         )
+
     ended = [call for call in failed_or_cancelled if call.id not in retried and not call.is_caught]
     failed = own_failures(ended)
     dead = _dead_letters(control, failed) if failed else set()
@@ -229,6 +236,7 @@ def _failed_locations(control: Control, unfinished: Sequence[Call]) -> Iterator[
         yield _location_of(
             RunStatus.DEAD if call.id in dead else RunStatus.FAILED, call, _reason(call)
         )
+
     for call in ended:
         if call.failure and call.is_omitted:
             yield _location_of(RunStatus.PARTIAL, call, call.failure.message)
@@ -254,6 +262,7 @@ def _reason(call: Call) -> str:
 def _open_locations(control: Control, waiting: Sequence[Call]) -> Iterator[RunLocation]:
     if not waiting:
         return
+
     sentences = waits.explain(control, waiting)
     held = {
         call.message.id: STATUS_OF_HELD[call.reason]
@@ -263,6 +272,7 @@ def _open_locations(control: Control, waiting: Sequence[Call]) -> Iterator[RunLo
     decided = waits.decided_calls(control, waiting)
     obstacle = cache(partial(obstacle_of, control))
     present_sockets = renamed_queues.present_sockets(control, waiting)
+
     for call in waiting:
         status = held.get(call.id, OF_OPEN_RECORD[call.status])
         detail = sentences.get(call.id, "")
@@ -288,6 +298,7 @@ def _dead_letters(control: Control, failed: Sequence[Call]) -> set[str]:
     present_sockets = renamed_queues.present_sockets(control, failed)
     dead_ids = set[str]()
     queues = {call.id: dead_queue(queue_of(*present_sockets[call.id])) for call in failed}
+
     with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
         for queue, depth in backlog.due_depths(control, set(queues.values())).items():
             of_queue = [call for call in failed if queues[call.id] == queue and depth.ready]
@@ -299,6 +310,7 @@ def _dead_letters(control: Control, failed: Sequence[Call]) -> set[str]:
                         letter.id for letter in backlog.peek(control, queue, limit=_SHORT_QUEUE)
                     }
             dead_ids |= letters
+
     return dead_ids
 
 
@@ -334,6 +346,7 @@ def location_without_record(control: Control, match: Match) -> RunLocation:
     queue = control.store.renaming.history().present(queue, match.at)
     if timer and not is_trash(timer.queue):  # its `at` is its due time, and the timer has followed
         queue = timer.queue
+
     network, socket = split_queue(queue)
     is_purged = timer and is_trash(timer.queue)
     if is_purged or calls.is_dropped(control, [run], Recipient(network, socket)):
@@ -341,9 +354,11 @@ def location_without_record(control: Control, match: Match) -> RunLocation:
             why = f"it was cancelled, but may have run before: {_UNTRACKED}"
             return RunLocation(RunStatus.UNKNOWN, network, socket, "", why)
         return RunLocation(RunStatus.CANCELLED, network, socket, run, "before it started")
+
     if timer or match.at > control.clock.now():  # the calls of a broadcast have other IDs
         until = f"until {clock_time(timer.due_at if timer else match.at, 'seconds')}"
         return RunLocation(RunStatus.DELAYED, network, socket, run, until)
+
     if why := _why_unknown(control, match, queue):
         return RunLocation(RunStatus.UNKNOWN, network, socket, "", why)
     return _queued(control, network, socket, run)
@@ -364,6 +379,7 @@ def _why_unknown(control: Control, match: Match, queue: QueueName) -> str:
             return _UNTRACKED
     except NotFound:
         return _removal_reason(control, network, "socket")
+
     if (control.clock.now() - match.at).total_seconds() > queued.RECORDED_WITHIN:
         with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
             depth = backlog.due_depths(control, [queue]).get(queue)
@@ -372,4 +388,5 @@ def _why_unknown(control: Control, match: Match, queue: QueueName) -> str:
                     "not on record, and its queue is empty: a worker has just taken it, "
                     "or its send failed"
                 )
+
     return ""

@@ -56,6 +56,7 @@ class TaskDefinitions:
         flows = control.store.flows
         short = task_names.short_names(control)
         specs = {(each.network, each.name): each.spec for each in flows.processors()}
+
         for socket in flows.sockets():
             socket_key = socket.network, socket.name
             spec = specs.get((socket.network, socket.processor))
@@ -68,6 +69,7 @@ class TaskDefinitions:
                 self.holds[socket_key] = RunStatus.HELD
             if not socket.spec.hide_input:
                 self.shows_input.add(socket_key)
+
         for plug in flows.plugs():
             self._targets[plug.queue] = plug.network, SocketName(plug.spec.target)
 
@@ -157,6 +159,7 @@ class QueuedSteps:
         """Return the steps of the canvases read so far whose arguments contain one of the texts."""
         matches: dict[str, Value] = {}
         texts = [text.lower() for text in spellings]
+
         for canvas, paths in filter(None, self._programs.values()):
             steps = [
                 (path, step)
@@ -164,6 +167,7 @@ class QueuedSteps:
                 if any(text in (step.args + step.named).lower() for text in texts)
             ]
             steps.sort(key=lambda placed: len(placed[1].args + placed[1].named))
+
             for path, step in steps[:limit]:
                 given = _arguments(step)
                 is_shown = given and any(text in given.body.decode().lower() for text in texts)
@@ -171,6 +175,7 @@ class QueuedSteps:
                 if given and is_shown and self._is_readable(control, *socket_key):
                     paths[step_id := node_id(canvas.id, path)] = path
                     matches[step_id] = given
+
         return matches
 
     def _is_readable(self, control: Control, network: str, socket: SocketName) -> bool:

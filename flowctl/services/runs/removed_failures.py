@@ -63,18 +63,22 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
     calls = reported_failures.with_steps(control, calls)
     control.may_write(Right.OPERATE, *{call.network for call in calls})
     call_changes.check_locks(control, calls)
+
     letters = _letters_by_queue(control, calls)
     gone = Counter({call.id: 1 for pairs, _ in letters.values() for call, _ in pairs})
     reports = reported_failures.awaited_reports(control, calls)
     with_tickets = {*gone, *(report.id for report, _ in reports)}
     others = [call for call in calls if call.id not in with_tickets]
+
     present, _ = retry_checks.by_removed_socket(control, others)
     awaited = {call.id: call for call in control.store.traffic.retries.find_awaited(present)}
     calls = [call for call in calls if call.id not in awaited]
     if not calls:
         retry_checks.refuse_awaited_without_letter([*awaited.values()])
+
     dead = [dead_queue(queue) for queue in letters]
     numbers = call_changes.record(control, "remove", "flowctl errors rm", calls, queues=dead)
+
     composing = reported_failures.composing_calls(control, calls)
     _cancel_left_steps(control, calls)
     _end_letters(control, letters)
@@ -83,13 +87,16 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
     given_up = _without_failed_steps(control, composing)
     staying = [call for call in calls if call.id in kept]
     _release_keys(control, [*given_up, *_joined_values(control, calls), *staying])
+
     gone |= Counter(kept)
     for call in (call for call in calls if call.id not in kept):
         call_filter = CallFilter(call_id=call.id)
         gone[call.id] = max(gone[call.id], control.store.traffic.calls.delete(call_filter))
+
     for number, group in numbers.items():
         count = sum(gone[call.id] for call in group)
         control.store.journal.record_result(number, f"{plural(count, 'failed call')} deleted")
+
     retry_checks.refuse_awaited_without_letter([*awaited.values()])
     return gone.total()
 
@@ -99,9 +106,11 @@ def key_warning(control: Control, calls: Sequence[Call]) -> str:
     runs = earlier_replays.of_calls(control, calls)
     if not runs:
         return ""
+
     replayed = [call for call in calls if call.id in runs]
     replays_by_run = {call.run_id: runs[call.id] for call in replayed}
     owners = [*replayed, *reported_failures.composing_calls(control, replayed)]
+
     for network, group in _first_attempts_by_network(control, owners).items():
         with_key = set(control.store.traffic.keys.held_by(network, group).values())
         for call in group:
@@ -111,6 +120,7 @@ def key_warning(control: Control, calls: Sequence[Call]) -> str:
                     f"call {call.id[:12]} was {replays}; this frees its key, "
                     "so another send with that key repeats the work"
                 )
+
     return ""
 
 
@@ -164,6 +174,7 @@ def cancel_in_runs(
     traffic = control.store.traffic
     before = {state.id: state.failed for state in traffic.runs.states(run_ids).values()}
     with_failures = [run_id for run_id, count in before.items() if count]
+
     # The cancellation holds even so; its report names what stays.
     with suppress(Denied, BrokerUnavailable, TimedOut):
         uncaught = [
@@ -176,6 +187,7 @@ def cancel_in_runs(
         compositions = [call.id for call in dropped if call.fails_with_step]
         succeeded = traffic.cancels.find_succeeded(compositions) if compositions else set()
         cancel(control, [call for call in dropped if call.id not in succeeded])
+
     kept = Counter(
         {state.id: state.failed for state in traffic.runs.states(with_failures).values()}
     )
@@ -239,6 +251,7 @@ def _joined_values(control: Control, calls: Sequence[Call]) -> list[Call]:
         ids = traffic.joins.find_values([call.id for call in firsts])
     if not ids:
         return []
+
     values = [call for call in traffic.calls.ended_calls(ids) if call.status is CallStatus.JOINED]
     sockets_by_call = renamed_queues.present_sockets(control, values)
     using_once = {

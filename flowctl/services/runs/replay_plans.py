@@ -98,11 +98,14 @@ def plan_named(control: Control, named: Sequence[Call], edited: Payload | None) 
     """
     for call in named:
         replays.prepare_replay(control, call, edited)
+
     followers = Followers(control)
     for batch in read_runs(control, named):
         followers.add(batch)
+
     steps = control.store.traffic.calls.find_steps([call for call in named if not call.is_handler])
     warning = f"{plural(len(steps), 'step')} would run without the later steps of the composition"
+
     return ReplayPlan(
         selected=len(named),
         runs=_count_runs(named),
@@ -161,9 +164,11 @@ class _RedundantCalls:
         for row in repairs:
             if row.kind is Repair.REPLAYED and row.call_id in batch.origins:
                 self._senders[row.successor] = batch.origins[row.call_id]
+
         repeated = self._find_repeated(batch, repairs)
         followers_of_repeated = batch.lineage.origins(repeated)
         done_ids = {call.id for call in repeated} | followers_of_repeated.keys()
+
         for call in batch.selected:
             is_finished_step = batch.lineage.pattern_of(call) and call.status is CallStatus.FINISHED
             if call.id in done_ids:
@@ -254,6 +259,7 @@ def _version_warnings(
                 f"{present}; the calls that it ran in a replay are repeated only "
                 "after it is replaced"
             )
+
     untracked = [
         processor.name for processor in processors if processor.spec.track is not Track.ALL
     ]

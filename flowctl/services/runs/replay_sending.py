@@ -52,14 +52,17 @@ def carry_out(
     calls_by_socket = repeating.by_socket(control, planned.calls)
     if not calls_by_socket:
         return []
+
     networks = {network for network, _ in calls_by_socket}
     networks |= {
         value.socket.network for values in planned.join_values.values() for value in values
     }
     control.may_write(Right.SEND, *networks)
     call_changes.check_locks(control, planned.calls)
+
     retries = _retry(control, [call for call in planned.calls if call.status is CallStatus.FAILED])
     new_runs: list[Repeat] = []
+
     try:
         for (network, name), calls in calls_by_socket.items():
             socket = control.store.flows.socket(name, network)
@@ -74,6 +77,7 @@ def carry_out(
         if sent := [repeat.old for repeat in new_runs]:
             result = f"{plural(len(sent), 'call')} replayed"
             call_changes.record(control, "replay", "flowctl replay", sent, "", result)
+
     return retries + new_runs
 
 
@@ -97,6 +101,7 @@ def _send_as_new_runs(
     inputs = control.store.traffic.calls.inputs([call.id for call in calls])
     collectors = repeating.collectors_around(control, socket)
     due_times = schedules.due_times(control, calls)
+
     sends: list[tuple[Call, Message]] = []
     for call in calls:
         if value := inputs.get(call.id):
@@ -105,11 +110,13 @@ def _send_as_new_runs(
             # A join that also gets its other values runs again.
             ends = _gathers(collectors) if call.id in planned.join_values else collectors
             sends.append((call, repeating.with_late_tickets(message, ends)))
+
     messages = [message for _, message in sends]
     # Tags and join values first, since no later plan sends a call again that has run.
     call_descent.inherit_tags(control, {CallId(new.id): old for old, new in sends}, socket)
     _send_join_values(control, planned, messages)
     repeating.send_replays(control, socket, messages)
+
     return [repeating.repeat_of(old, new) for old, new in sends]
 
 
@@ -136,6 +143,7 @@ def _send_recorded_values(control: Control, values: Sequence[tuple[Message, Join
         queue: _gathers(repeating.collectors_around(control, socket))
         for queue, socket in sockets_by_queue.items()
     }
+
     outgoing = []
     for start, value in values:
         plug = value.plug
@@ -151,6 +159,7 @@ def _send_recorded_values(control: Control, values: Sequence[tuple[Message, Join
             message = replace(message, parent="", keyed=True)
             message = repeating.with_late_tickets(message, gathers_by_queue[plug.queue])
             outgoing.append(Outgoing(queue=plug.queue, message=message))
+
     queues.ensure(control, sorted(sockets_by_queue))
     control.broker.publish(outgoing)
 

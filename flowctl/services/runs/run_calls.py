@@ -66,12 +66,14 @@ def undecided_by_tags(control: Control, selector: Selector) -> list[CallId]:
     run_ids = call_selectors.run_ids(control, CallFilter(tags=selector), _MOST + 1)
     if len(run_ids) > _MOST:
         raise Refused(f"more than {_MOST:,} runs match", remedy="add another tag")
+
     by_run = traffic.run_search.undecided(run_ids, _MOST)
     if not (call_ids := list(chain.from_iterable(by_run.values()))):
         raise Refused(
             f"nothing to decide: no call waits in {plural(len(run_ids), 'run')} with this tag",
             remedy="list those that do: flowctl ls runs --waits approval",
         )
+
     if others := call_descent.other_tags(control, selector, traffic.calls.find(call_ids)):
         raise Refused(
             f"nothing was decided: that would also decide about {first_of(others)}",

@@ -168,6 +168,7 @@ class _Search:
         call_filter = self._call_filter
         if call_filter.version:
             return self._by_newest_calls()
+
         statuses = self._searched_statuses()
         if call_filter.tags:
             has_other_index = bool(statuses or call_filter.socket)
@@ -183,6 +184,7 @@ class _Search:
             self._matches = {match.run_id: match for match in matches}
             if not has_other_index or len(matches) <= limit:
                 return self._rows_of([match.run_id for match in matches])
+
         # Queues are read before records, so that a run which starts meanwhile is not missed.
         queued = self._queued_rows()
         others = (run for run in self._stored_rows(statuses) if run.id not in self.queued.named)
@@ -246,12 +248,14 @@ class _Search:
         ):
             longest = run if longest is None or run.calls > longest.calls else longest
             yield run
+
         if (
             not searched_calls
             or control.store.traffic.calls.count(structs.replace(call_filter, most=searched_calls))
             <= searched_calls
         ):
             return
+
         beside = () if self.is_cut else self._beside_long_runs()
         self.is_cut = True
         if jumps and longest and longest.began_at:
@@ -295,10 +299,12 @@ class _Search:
         """Return the candidates that match, with their states."""
         run_filter = self._run_filter
         rows = [row for row in candidates if self._has_matching_start(row)]
+
         states = {RunId(row.id): self._unstarted_states.pop(row.id, None) for row in candidates}
         states |= self._control.store.traffic.runs.states(row.id for row in rows)
         rows = [row.with_state(states[RunId(row.id)]) for row in rows]
         rows = [row for row in rows if not run_filter.statuses or row.status in run_filter.statuses]
+
         waits = self._waits.of_runs([state for row in rows if (state := states[RunId(row.id)])])
         now = self._control.clock.now()
         runs = [
@@ -317,6 +323,7 @@ class _Search:
             )
             for row in rows
         ]
+
         if not run_filter.waits:
             return runs
         return [run for run in runs if any(wait.kind in run_filter.waits for wait in run.waiting)]
@@ -349,6 +356,7 @@ def _with_details(control: Control, runs: Sequence[ListedRun]) -> list[ListedRun
     replayed = earlier_replays.of_ids(
         control, (run.id for run in runs if run.status is not RunStatus.DONE)
     )
+
     approvals: Mapping[RunId, Sequence[CallId]] = {}
     failures: dict[str, Call] = {}
     reported: dict[str, object] = {}
@@ -362,6 +370,7 @@ def _with_details(control: Control, runs: Sequence[ListedRun]) -> list[ListedRun
         failures = {call.run_id: call for call in failed_calls.not_retried(control, calls)}
         running = (run for run in runs if run.only_running)
         reported = {run.id: events.latest_data(control, run.only_running) for run in running}
+
     return [
         structs.replace(
             run,

@@ -117,16 +117,19 @@ class RunLoader:
         self._calls = {}
         self._sent = {}
         self._queued = {}
+
         # Before the records, so that a call which gets one meanwhile is not missed.
         with suppress(StateDenied):  # an account that may only call
             self._sent = {call.id: call for call in traffic.runs.unrecorded(self._run_id, _SAMPLE)}
         self._has_all_sent = len(self._sent) < _SAMPLE
         self._has_all_unfinished = True
+
         ids = traffic.branches.some(self._run_id, WHOLE + 1)
         if len(ids) <= WHOLE:
             self._read = None
             self._load(control, ids)
             return
+
         self._read = set()
         ids, has_all = traffic.branches.unfinished(self._run_id, _SAMPLE)
         self._has_all_unfinished = has_all and self._has_all_sent
@@ -167,12 +170,15 @@ class RunLoader:
         """Load pages of children."""
         if self._read is None:
             return
+
         branches = control.store.traffic.branches
         parents = {parent for parent, _, _ in pages} - self._read
         self._read |= parents
         self._forget_outdated(parents, control.clock.monotonic())
+
         below = branches.children(sorted(parents - self._counted.keys()), PAGE + 1)
         self._count_children(control, [parent for parent, ids in below.items() if len(ids) > PAGE])
+
         counted_pages = {page for page in pages if page[0] in self._counted}
         new_pages = sorted(
             page for page in counted_pages if page not in self._counted[page[0]].pages
@@ -181,6 +187,7 @@ class RunLoader:
             self._counted[parent].ids += first
         for page in new_pages:
             self._counted[page[0]].pages.add(page)
+
         ids = {id_ for parent, _, _ in counted_pages for id_ in self._counted[parent].ids}
         ids.update(id_ for some in below.values() if len(some) <= PAGE for id_ in some)
         self._load(control, ids)
@@ -223,14 +230,17 @@ class RunLoader:
         traffic = control.store.traffic
         unfinished = self._count_unfinished(control)
         recorded = traffic.branches.present(list(self._calls.values()))
+
         queued = [call for call in self._sent.values() if call.id not in self._calls]
         known = [*recorded, *self.queued_steps.calls(control, self._calls, queued, self._state)]
         further = self._further(known, unfinished)
         if self.is_whole and recorded:
             known = self._with_others(control, known)
+
         statuses: Mapping[str, RunStatus] = {}
         with suppress(StateDenied):
             statuses = traffic.runs.statuses(known)
+
         parts = run_summaries.parts(control, self._run_id)
         return RunRecords(
             run_id=self._run_id,
@@ -260,10 +270,12 @@ class RunLoader:
         tallies = defaultdict[str, Tally](Counter)
         parents = self._calls.keys() if self._read is None else self._read
         counted_parents = sorted(self._counted.keys() & parents)
+
         for parent, socket, status, number in branches.count_unfinished(
             self._run_id, counted_parents
         ):
             tallies[parent][socket, status] += number
+
         status = CallStatus.CANCELLED if self._state.has_ended else CallStatus.QUEUED
         with suppress(StateDenied):
             senders = counted_parents if self._has_all_sent else sorted(parents)
@@ -273,6 +285,7 @@ class RunLoader:
                 socket = self._definitions.target_of(sample.queue)[1]
                 tallies[sample.parent][socket, status] += number
                 self._sent.setdefault(sample.id, sample)
+
         return tallies
 
     def _further(self, known: Sequence[Call], unfinished: Mapping[str, Tally]) -> dict[str, Tally]:

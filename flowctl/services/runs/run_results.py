@@ -116,6 +116,7 @@ def only_call(control: Control, name: str, socket: Socket) -> Call:
     instead = {call.id: call for call_id in later for call in _descent(control, call_id)}
     by_id = {call.id: call for call in traced} | instead
     traced = list(by_id.values())
+
     of_socket = _of_socket(control, traced, socket)
     following = [
         call
@@ -123,6 +124,7 @@ def only_call(control: Control, name: str, socket: Socket) -> Call:
         if call.run_id == own[0].run_id or call.id in instead or _follows_join(call, by_id)
     ]
     of_socket = following or of_socket
+
     results = list(filter(_has_finished, of_socket))
     if len(results) == 1:
         _refuse_failures([call for call in of_socket if call.failure != SKIPPED])
@@ -132,6 +134,7 @@ def only_call(control: Control, name: str, socket: Socket) -> Call:
             f"{socket.name} has {len(results)} results in run {name}",
             remedy="name the task that collects them",
         )
+
     _refuse_failures(traced)
     for call in of_socket:
         if call.is_caught:

@@ -69,6 +69,7 @@ class WaitReader:
     def _of_run(self, state: RunState, due_times: Mapping[str, datetime]) -> tuple[RunWait, ...]:
         if not (state.waits or state.awaited):
             return ()
+
         merged: dict[tuple[WaitKind, str, str], RunWait] = {}
         for calls in state.waits:
             if calls.status not in WAIT_REASONS:
@@ -78,12 +79,14 @@ class WaitReader:
             if other := merged.get(key):
                 wait = structs.replace(wait, calls=wait.calls + other.calls, due_at=None)
             merged[key] = wait
+
         run_waits = list(merged.values())
         if failed := [*state.awaited, *state.behind]:
             reason = f"blocked by call {failed[0][:12]}"
             run_waits.append(
                 RunWait(kind=WaitKind.REPAIR, task="", calls=len(failed), reason=reason)
             )
+
         return tuple(sorted(run_waits, key=lambda wait: _RANKS[wait.kind]))
 
     def _describe(self, calls: OpenCalls, due_at: datetime | None) -> RunWait:

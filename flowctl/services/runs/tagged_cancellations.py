@@ -472,21 +472,25 @@ def _request_calls(control: Control, run: OpenRun, all_runs: Sequence[OpenRun]) 
     tagged = run.tagged or frozenset()
     ended = {call.id for call in run.calls if not tagged_calls.may_run(call)}
     elsewhere = {call.id for other in all_runs if other is not run for call in other.calls}
+
     uncaught = [call for call in run.calls if call.id in tagged and not call.is_caught]
     failed = [call for call in uncaught if call.status is CallStatus.FAILED]
     if control.is_application:  # it may not delete dead letters, so the scheduler gives them up
         ids = [call.id for call in failed_calls.not_retried(control, failed)]
     else:
         ids = removed_failures.cancel(control, failed) if failed else []
+
     # A failure may have been given up while its retry was queued.
     with_failure = [call for call in run.calls if call.id in tagged and call.failure]
     tagged = tagged.union(*control.store.traffic.retries.find_retries(with_failure).values())
     sent = control.store.traffic.runs.unrecorded(run.id)
     uncancelled = sum(call.parent in tagged and call.id not in tagged for call in sent)
+
     cleaning_up = control.store.traffic.cancels.find_cleaning_up(run.calls)
     cleaning_up |= {call.id for call in sent if call.cleans_up}
     queued = {call.id for call in sent}
     unfinished = [call for call in run.calls if call.status is not CallStatus.FINISHED]
+
     for id_ in sorted(tagged - ended - elsewhere - cleaning_up):
         try:
             awaited_by = () if id_ in queued else unfinished
@@ -497,6 +501,7 @@ def _request_calls(control: Control, run: OpenRun, all_runs: Sequence[OpenRun]) 
             if record.status is CallStatus.CANCELLED:  # by a worker that has read the request
                 ids.append(record.id)
             uncancelled += record.status not in TERMINAL and not record.started_at
+
     return Cancelled(
         run_id=run.id, calls=len(ids), values=0, canvases=0, only=tuple(ids), left=uncancelled
     )

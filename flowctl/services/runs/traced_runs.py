@@ -100,15 +100,18 @@ class RunReader:
             state = run_states.read(control, self._name)
         except NotFound:
             return _before_first_record(control, self._find_first(control))
+
         loader = self._loader or self._begin(control, state)
         loader.begin(control, state)
         search = self._find(control, loader, state, unfolding.search)
         loader.add(control, [self._start, *search.ids, *(unfolding.revealed or ())])
         loader.add_queued(control, search.ids)
+
         tree = self._load(control, loader, unfolding)
         rows = [row.node for row in Folding(tree, unfolding, search.ids, self._start).rows()]
         slowest = [share.longest.node for share in shares(tree.root, tree.records)[:1]]
         self._read_inputs(control, loader, _naming_calls([*rows, *slowest]))
+
         explained = (node.cause or node for node in rows)
         return TracedRun(
             tree=tree,
@@ -178,6 +181,7 @@ class RunReader:
         records = loader.records(control)
         escaped = (json.dumps(text, ensure_ascii=only)[1:-1] for only in (False, True))
         spellings = list(dict.fromkeys([text, *escaped]))
+
         inputs: dict[str, Value | None] = {}
         try:
             ids = traffic.branches.search(self._name, spellings, MOST_MATCHES + 1, in_inputs=True)
@@ -186,10 +190,12 @@ class RunReader:
             ids = traffic.branches.search(self._name, spellings, MOST_MATCHES + 1, in_inputs=False)
         else:
             inputs = {**inputs, **loader.queued_steps.search(control, spellings, MOST_MATCHES + 1)}
+
         texts = {id_: given.body.decode(errors="replace") for id_, given in inputs.items() if given}
         for call in traffic.calls.find(ids):
             message = call.failure.message if call.failure else ""
             texts[call.id] = f"{call.socket} {message} {texts.get(call.id, '')}"
+
         return list(
             dict.fromkeys([*_best_matches(texts, spellings), *_open_matches(records, text)])
         )
@@ -273,12 +279,15 @@ def _needed_pages(tree: RunTree, folding: Folding, unfolding: Unfolding) -> Iter
         if has_room:
             needed += (member for member, _ in deciding_path(node, tree.records))
             needed += _leading_nodes(node)
+
         for member in needed:
             if member.owner and member.can_unfold:
                 yield member.owner, "", PAGE
+
         if node.owner and (size := unfolding.sizes.get(node.key)):
             first = node.first_call if node.has_parts and not node.is_step else None
             yield node.owner, first.socket if first else "", size
+
     # The patterns between two rows have no node once their children are known.
     absent = {call.parent for call in tree.records.calls} - tree.nodes.keys() - {""}
     yield from ((parent, "", PAGE) for parent in absent & (tree.records.read or set()))

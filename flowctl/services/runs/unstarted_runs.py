@@ -35,6 +35,7 @@ def read(
     """Return those of these runs whose first call waits in the database, or that have a match."""
     traffic = control.store.traffic
     runs: dict[RunId, UnstartedRun] = {}
+
     with suppress(StateDenied):  # an account that may only call
         firsts = traffic.run_search.first_calls(run_ids)
         candidates = [
@@ -47,6 +48,7 @@ def read(
             if run_id in cancelled:
                 state = RunState(id=run_id, cancelled=1)
             runs[run_id] = UnstartedRun(first.queue, since, state)
+
     for run_id in run_ids:
         if run_id not in runs and run_id in matches:
             runs[run_id] = _from_match(control, matches[run_id])

@@ -48,6 +48,7 @@ def read(control: Control, network: str) -> Hosts:
     agents = control.store.fleet.agents()
     if not settings.shared:  # those that have ended are former names of this machine
         agents = [agent for agent in agents if agent.status not in _ENDED]
+
     if ssh_calls.is_host():  # no agent has the files of the client
         return Hosts(
             applied=applied,
@@ -55,6 +56,7 @@ def read(control: Control, network: str) -> Hosts:
             others=tuple(agent.name for agent in agents),
             is_remote=True,
         )
+
     local = _local_agent(control, agents, applied.host if applied else "")
     is_like_shell = _is_like_shell(control, local) if local else not settings.shared
     is_pinned = settings.shared and not (applied and _is_spread(control, network, applied, local))

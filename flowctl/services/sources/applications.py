@@ -78,6 +78,7 @@ class Discovery:
         """Chooses the network; None if the application alone names it."""
         self._is_private = is_private
         """Whether it runs in a private instance, which may have the whole shell."""
+
         self._named_network = ""
         """The network that the settings of an earlier application of this command name."""
         self._celery: list[Description] = []
@@ -100,34 +101,42 @@ class Discovery:
             name for name in shell_variables.own(os.environ) if name not in recipe_values
         ]
         import_environ = _environ_for_import(shell_names if spec.env_file else ()) | recipe_values
+
         report = probe(source, import_environ, spec.interpreter)
         self.notes += map(printable, report.description.notes)
         root = Path(source.project or source.path).resolve()
         uploaded = _files(str(root), source.exclude)
+
         self.network = self._network(source, report.description)
         hosts = self._hosts_of(self.network.name) if self._hosts_of else None
+
         copy = CopyDifferences(root, report, uploaded)
         is_in_place = (
             self._runs_in_place(spec, report, copy, hosts) if hosts else not source.project
         )
         keys = _in_place(spec, report, hosts) if is_in_place else self._for_copy(spec, report, copy)
+
         looked_up = {*report.variables, *variable_scan.mentioned_variables(str(root), uploaded)}
         if not (spec.env_file or self._is_private):
             self.unset |= looked_up - import_environ.keys()
+
         if is_in_place and hosts and hosts.is_like_shell:
             keys["env"] = shell_variables.of_session(os.environ, report.interpreter) | keys["env"]
             names_for_tasks = self._whole_shell(spec, shell_names, looked_up, hosts)
         else:
             names_for_tasks = self._used_shell_variables(spec, shell_names, looked_up)
+
         if self.warns and not is_in_place:
             task_environ = {name: import_environ[name] for name in names_for_tasks} | recipe_values
             self.warnings += _try_copy(
                 spec, HomeImport(report, import_environ), copy, shell_names, task_environ
             )
+
         if names_for_tasks:
             keys.setdefault("env_file", []).append(
                 {"shell": names_for_tasks, "secret": SHELL_SECRET}
             )
+
         self.warnings[:0] = map(
             printable, [*_import_warnings(report), *report.description.warnings]
         )
@@ -165,16 +174,19 @@ class Discovery:
         """
         if self._hosts_of is None:
             return NetworkChoice(description.network)
+
         if description.is_chosen and self._named_network not in ("", description.network):
             raise Refused(
                 "the applications send to different networks: "
                 f"{self._named_network} and {description.network}",
                 remedy="name the same network in both, or apply each one alone",
             )
+
         if description.is_chosen:
             self._named_network = description.network
         if self._named_network:
             description = replace(description, network=self._named_network, is_chosen=True)
+
         return (
             self._network_of(source, description)
             if self._network_of
@@ -224,13 +236,16 @@ class Discovery:
             return True
         if hosts.applied and hosts.applied.source.project:
             return False
+
         if not (hosts.applied or hosts.is_single):
             reason = copy.fatal() or copy.configuration() or _unlisted(source, report.python)
             if not reason:
                 return False
+
         _check_host(source, hosts, reason)
         if not self.warns:
             return True
+
         with suppress(FlowError, OSError):  # in place, the tasks do not need that file
             listed = read_dependencies(source, partial(_read, source), report.python)
             self.warnings += installed_versions.differences_in_place(listed, report.versions)
@@ -248,11 +263,14 @@ class Discovery:
                 "to give the tasks all variables of this shell: flowctl secret new-key, "
                 "and apply again"
             )
+
         if not (may_store or self._is_private):
             return self._used_shell_variables(spec, shell, looked_up)
+
         files = hosts.applied.env_file if hosts.applied else ()
         if lost := [name for file in files for name in file.shell if name not in os.environ]:
             self.warnings.append(f"the tasks lose {first_of(lost, 20)}, which this shell lacks")
+
         inherited = shell_variables.inherited(shell, looked_up)
         stored = {name for file in files for name in file.shell}
         new = [name for name in inherited if name not in stored]
@@ -261,6 +279,7 @@ class Discovery:
                 f"tasks get all variables of this shell, stored as the secret {SHELL_SECRET}; "
                 f"new there: {', '.join(new)}; a recipe with `env_file` chooses them"
             )
+
         return inherited
 
     def _used_shell_variables(
@@ -298,6 +317,7 @@ class Discovery:
         """
         source = spec.source
         parts = dict[str, list[str]]()
+
         with suppress(FlowError, OSError):  # the plan reports it
             imported = optional_parts(
                 source, partial(_read, source), report.python, report.distributions
@@ -316,6 +336,7 @@ class Discovery:
                         f"of the {key[:-1]} {name}: {action}"
                     )
                 )
+
         if not (parts and self._hosts_of):
             return {}
         inner = {"path": source.path} if source.path else {}
@@ -336,6 +357,7 @@ def _in_place(spec: ProcessorSpec, report: Report, hosts: Hosts | None) -> dict[
     paths = [*map(str, filter(Path.is_dir, [folder / "src"]))]
     watched = {*source.watch, *report.configuration, *_own_packages(folder, report)}
     keys: dict[str, Any] = {"python": report.python}
+
     if not (spec.requirements or spec.container.image):
         if spec.python and not spec.interpreter:
             raise InvalidInput(
@@ -346,8 +368,10 @@ def _in_place(spec: ProcessorSpec, report: Report, hosts: Hosts | None) -> dict[
         keys["python"] = report.interpreter
         paths += report.packages
         watched.update(report.outer_code)
+
     if hosts and hosts.pin:
         keys["host"] = hosts.pin
+
     named = {"path": str(folder), source.framework: source.target, "watch": sorted(watched)}
     return keys | {"source": named, "env": _import_path(paths)}
 
@@ -384,6 +408,7 @@ def _check_host(source: Source, hosts: Hosts, reason: str) -> None:
                 remedy=f"correct that, apply on a host, or write a recipe with `{upload}`",
             )
         return
+
     is_moved = Path(applied.source.path) != Path(source.project, source.path)
     if applied.host in hosts.others or (hosts.is_remote and is_moved):
         raise Refused(

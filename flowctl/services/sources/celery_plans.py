@@ -17,11 +17,13 @@ def task_warnings(description: Description, spec: NetworkSpec, *, is_new: bool) 
     sockets = [socket for processor in spec.processors for socket in processor.sockets]
     once = {socket.task for socket in sockets if socket.at_most_once}
     hidden = {socket.task for socket in sockets if socket.hide_input}
+
     if repeated := [task for task in description.unrepeated_tasks if task not in once]:
         yield (
             f"unlike in Celery, a task runs again after a crash ({first_of(repeated)}): "
             "set at_most_once=True where that does harm, and acks_late=True elsewhere"
         )
+
     exposed = [task for task in description.tasks_with_secrets if task not in hidden]
     if exposed or (is_new and not hidden):
         guess = f"guessed from the names of parameters, so maybe not all: {first_of(exposed)}"
@@ -59,6 +61,7 @@ def added_queues(
         for name, processor in description.processors.items()
         for keys in processor["sockets"].values()
     }
+
     tasks_by_queue = defaultdict(set)
     for processor in (processor for processor in applied if processor.source.celery):
         is_shared = any(socket.celery_queue for socket in processor.sockets)
@@ -68,6 +71,7 @@ def added_queues(
                 continue
             if socket.celery_queue or not is_shared:
                 tasks_by_queue[name_of(socket.celery_queue or processor.name)].add(socket.task)
+
     return {
         queue: {"sockets": {OTHER_TASKS: {"task": OTHER_TASKS}}}
         for queue, tasks in tasks_by_queue.items()

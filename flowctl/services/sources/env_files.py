@@ -133,16 +133,19 @@ def plan(
         for file in processor.env_file
         if not control.is_remote and (is_file or file not in before.get(processor.name, [file]))
     }
+
     applied = [file for of_processor in before.values() for file in of_processor]
     lost = [file for file in applied if {*file.shell} & {*unset}]
     if not (files or lost):
         return EnvFiles(spec)
+
     stored = {
         secret.name: secret.fingerprint for secret in control.store.secrets.list_secrets(spec.name)
     }
     for file in lost:
         if file.secret in stored:
             _refuse_unset(file, [name for name in file.shell if name in unset], spec.name)
+
     # The same file in another directory, such as the checkout of a colleague, is no change.
     known = {file.secret: file for file in applied if is_file and file.path}
     planned = EnvFiles(
@@ -150,6 +153,7 @@ def plan(
             spec, processors=tuple(_with_paths(processor, known) for processor in spec.processors)
         )
     )
+
     read: dict[str, dict[str, str]] = {}
     earlier = {name: _earlier(spec, name) for name in files}
     for name, file in sorted(files.items(), key=lambda pair: len(earlier[pair[0]])):
@@ -163,6 +167,7 @@ def plan(
             planned.compare(file, values, _protected(spec, file, from_shell), stored.get(name, ""))
             if name in stored and name in planned.changed:
                 planned.warnings += _empty_parts(file)
+
     if warns:
         planned.warnings += _unused_by_builds(spec, read)
     return planned
@@ -337,6 +342,7 @@ def parse(
     values: dict[str, str] = {}
     known = ChainMap(values, {**environ, **(earlier or {})})
     unset: list[str] = []
+
     for line, name, value, is_literal in _entries(text, source):
         is_complete = value is not None or name in environ
         if value is not None and not is_literal:
@@ -346,10 +352,12 @@ def parse(
             _check_size(len(values[name]), source)
         if not is_complete:
             unset.append(str(line))
+
     if unset:
         noun = "lines" if len(unset) > 1 else "line"
         location = f"{source}, {noun} {first_of(unset)}"
         warn(f"{location}: a variable is not set, and is left out; set it, or write ${{NAME:-}}")
+
     return {name: value for name, value in values.items() if not name.startswith("FLOWCTL_")}
 
 
@@ -373,12 +381,14 @@ def _expand(
     parts = []
     position = 0
     is_complete = True
+
     while reference := _REFERENCE.search(value, position):
         parts.append(value[position : reference.start()])
         name, skips_empty, operator = reference.groups()
         position = (
             _end_of_word(value, reference.end(), location, depth) if operator else reference.end()
         )
+
         is_set = name in known and bool(known[name] or not skips_empty)
         if operator == ("+" if is_set else "-"):
             text, has_values = _expand(
@@ -389,8 +399,10 @@ def _expand(
         else:
             text = known[name] if is_set else ""
             has_values = is_set or bool(operator)
+
         parts.append(text)
         is_complete &= has_values
+
     return "".join([*parts, value[position:]]), is_complete
 
 

@@ -72,6 +72,7 @@ def _git(url: str, folder: str, *arguments: str, timeout: float = _TIMEOUT) -> b
         raise InvalidInput(f"cannot read {url}: no answer within {timeout:.0f}s") from error
     except (OSError, subprocess.SubprocessError) as error:
         raise InvalidInput(f"cannot read {url}: {error}") from error
+
     if process.returncode:
         lines = process.stderr.decode(errors="replace").strip().splitlines() or ["git failed"]
         reason = next((line for line in lines if line.startswith("fatal: ")), lines[-1])
@@ -89,6 +90,7 @@ def _ssh_variables(arguments: Sequence[str]) -> dict[str, str]:
         "GIT_SSH_COMMAND",
     }:
         return {}
+
     configured = subprocess.run(
         ["git", "config", "core.sshCommand"],
         cwd="/",

@@ -47,6 +47,7 @@ def read_module(image: str, module: str) -> str:
         raise InvalidInput(problem)
     if not (engine := find_engine()):
         raise InvalidInput("this host has neither podman nor docker to read the image with")
+
     name = module.partition(":")[0]
     command = [engine, "run", "--rm", "--network=none", "--entrypoint=python3", image]
     try:
@@ -59,6 +60,7 @@ def read_module(image: str, module: str) -> str:
         )
     except (OSError, subprocess.SubprocessError) as error:
         raise InvalidInput(f"cannot read {image}: {error}") from error
+
     if process.returncode == _MISSING:
         raise NotFound("module", name, remedy=f"enter a module that {image} contains")
     if process.returncode:

@@ -67,10 +67,12 @@ def _move(control: Control, was: Processor, source: Source, command: str) -> Non
     present = flows.processor(was.name, network)
     if present.spec.source != was.spec.source:
         return  # another user has changed it since the repository was read
+
     spec = replace(present.spec, source=source)
     changes = diff(
         *(NetworkSpec(name=network, processors=(version,)) for version in (present.spec, spec))
     )
+
     change_log.record_network_change(
         control,
         network,

@@ -82,11 +82,13 @@ def _accepted_indexes(dependencies: Dependencies, lock: Table) -> list[str]:
     index_settings = project_indexes.uv_index_settings(dependencies, dependencies.top)
     if not index_settings:
         return locked
+
     addresses = unlocked.addresses(
         [index_settings, [dig(package, "metadata") for package in packages]]
     )
     known = {re.sub(r"//[^/]*@", "//", address).rstrip("/") for address in addresses}
     named = [index for index in locked if index.rstrip("/") in known]
+
     defaults = [index for index in index_settings.get("index", ()) if index.get("default")]
     # Only one index can have been the default of a machine; another is a former one of the project.
     if defaults or "index-url" in index_settings or len(locked) - len(named) > 1:

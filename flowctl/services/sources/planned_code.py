@@ -111,6 +111,7 @@ class PlannedCode:
         was = present.source if present else Source(kind=SourceKind.GIT)
         is_same_ref = (was.url, was.ref) == (source.url, source.ref)
         kept = was.commit if is_same_ref else ""
+
         if self._origin is Origin.RECIPE:
             if not source.commit:
                 return self.latest(spec) or kept
@@ -121,6 +122,7 @@ class PlannedCode:
                     f"{source.ref or 'the default branch'}: remove `commit` to follow it"
                 )
             return source.commit
+
         is_outdated = self._origin is Origin.EDIT and source.commit == was.commit
         if source.commit and not is_outdated:
             return source.commit
@@ -149,6 +151,7 @@ class PlannedCode:
                 folder = source.url.removeprefix("file://")
                 self._refuse_missing(spec, folder, f"{folder}.git")
             return
+
         try:
             repository = Repository(source)
         except InvalidInput as error:
@@ -156,6 +159,7 @@ class PlannedCode:
             return
         except Refused as error:
             raise Refused(f"processor {spec.name}: {error.message}", remedy=error.remedy) from error
+
         packages = map(requirements.relative_path, requirements.packages(spec.requirements))
         for path in filter(None, (source.path, *packages)):
             if not repository.may_have(path):
@@ -168,6 +172,7 @@ class PlannedCode:
                 f'processor {spec.name}: "{source.path}" is a file, not a folder',
                 remedy="set `path` to the folder that contains the module",
             )
+
         self._check_content(spec, repository)
 
     def _check_content(self, spec: ProcessorSpec, repository: Repository) -> None:

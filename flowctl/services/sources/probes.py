@@ -149,10 +149,12 @@ def probe(source: Source, environ: Mapping[str, str], interpreter: str = "") -> 
     folder = Path(source.project, source.path)
     failed = []
     framework = source.framework
+
     if not folder.is_dir():
         raise InvalidInput(f"there is no folder {folder}", remedy="correct `source`")
     if interpreter and not shutil.which(interpreter):
         raise InvalidInput(f"there is no interpreter {interpreter}", remedy="correct `python`")
+
     known = chain(
         _of_launcher(source, folder),
         _interpreters(folder, Path(source.project or folder), framework),
@@ -164,6 +166,7 @@ def probe(source: Source, environ: Mapping[str, str], interpreter: str = "") -> 
         failed.append((report, python))
         if not report.missing:
             break
+
     report, python = next(
         (attempt for attempt in failed if attempt[0].missing != framework), failed[0]
     )

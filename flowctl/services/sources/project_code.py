@@ -87,6 +87,7 @@ class ProjectCode:
         was = (present or spec).source
         if source.kind is not SourceKind.PROJECT:
             return spec
+
         snapshot = source.snapshot
         if not is_recipe and snapshot in ("", was.snapshot):
             is_same = (was.project, was.exclude) == (source.project, source.exclude)
@@ -95,15 +96,18 @@ class ProjectCode:
             snapshot = self._upload(source)
         elif is_recipe or not (present and was.snapshot == snapshot):
             self._check_given(spec.name, source, is_recipe=is_recipe)
+
         # The same files in another directory, such as the checkout of a colleague, are no change.
         project = was.project if is_recipe and snapshot == was.snapshot else source.project
         pinned = replace(spec, source=replace(source, project=project, snapshot=snapshot))
+
         if snapshot in self.blobs:
             if source.module:
                 self._check_module(pinned)
             listed = self._check_dependencies(pinned)
             if self._warns:
                 self._check_upload(pinned, source.project, listed, is_new=present is None)
+
         return pinned
 
     def _check_upload(
@@ -225,9 +229,11 @@ class ProjectCode:
         is_known = source.snapshot in self.blobs or self._owner(source.snapshot)
         if is_known and not is_recipe:
             return
+
         latest = ""
         with suppress(FlowError):
             latest = self._directory(source.project, source.exclude).snapshot
+
         if not is_known and latest != source.snapshot:
             raise Refused(
                 f"processor {name}: snapshot {source.snapshot[:12]} is not stored in this cluster, "
@@ -235,6 +241,7 @@ class ProjectCode:
                 remedy="apply the recipe without `snapshot` to upload the directory as it is; "
                 "for a saved plan, restore its files or plan again",
             )
+
         if not is_known:
             self._upload(source)
         elif latest not in ("", source.snapshot):

@@ -78,6 +78,7 @@ def _read_files(
     """Return the files by their relative paths, and the paths that cannot be uploaded."""
     root = Path(folder).resolve()
     hidden = {file_names.key(os.path.realpath(path)) for path in private}
+
     try:
         statuses = _within_limits(root, _walk(root, exclude, hidden))
         files = {
@@ -90,6 +91,7 @@ def _read_files(
             f"cannot read {noun}{error.filename or root}: {error.strerror}",
             remedy="correct `project`" if is_root else _REMEDY,
         ) from error
+
     if index:
         files = index.restore(files)
     code = {path: file for path, file in files.items() if not _SAVED_PLAN.match(file[1])}
@@ -134,6 +136,7 @@ def _warnings(skipped: Collection[str], files: dict[str, tuple[FileKind, bytes]]
     if skipped:
         names = [path.encode(errors="replace").decode() for path in sorted(skipped)]
         yield f"not uploaded (link out of the project, or name not in UTF-8): {first_of(names)}"
+
     plain = [
         (path, path.rpartition("/")[2], content)
         for path, (kind, content) in sorted(files.items())
@@ -145,12 +148,14 @@ def _warnings(skipped: Collection[str], files: dict[str, tuple[FileKind, bytes]]
             "list such files in .gitignore, or in `exclude` if they are committed, "
             "or use `env_file`"
         )
+
     lists = ((path, content) for path, name, content in plain if _PACKAGE_LIST.fullmatch(name))
     if logins := [path for path, content in lists if _LOGIN.search(content)]:
         yield (
             f"the upload contains a URL with a password or token: {first_of(logins)}; "
             "give the login as a secret in `env`, or in ~/.netrc of each agent"
         )
+
     if databases := sorted(
         path for path, (_, content) in files.items() if content.startswith(_SQLITE)
     ):
@@ -166,6 +171,7 @@ def _checkout_warnings(
     """Yield warnings for the parts of a repository that its checkout lacks."""
     contents = {path: content for path, (_, content) in sorted(files.items())}
     remedy = "or list them in `exclude` if tasks do not need them"
+
     if pointers := [path for path in contents if lfs_pointers.digest_in(contents[path])]:
         yield (
             f"tasks would read pointers of Git LFS in place of {first_of(pointers)}; "
@@ -173,6 +179,7 @@ def _checkout_warnings(
         )
     if locked := [path for path in contents if contents[path].startswith(_GIT_CRYPT)]:
         yield f"tasks would read {first_of(locked)} encrypted; run `git-crypt unlock`, {remedy}"
+
     excluded = list(rules_of(root, exclude))
     declared = _SUBMODULE_PATH.findall(contents.get(".gitmodules", b"").decode(errors="replace"))
     empty = [
@@ -213,18 +220,21 @@ def _walk(
     excluded = list(rules_of(root, exclude))
     start = len(os.path.join(root, ""))  # noqa: PTH118
     pending = [(root, Ignored.of_project(root))]
+
     while pending:
         folder, ignored = pending.pop()
         with os.scandir(folder) as listing:
             for entry in listing:
                 if entry.name in _NEVER or file_names.key(entry.path) in hidden:
                     continue
+
                 is_folder = entry.is_dir(follow_symlinks=False)
                 is_left_out = verdict(entry.path, is_folder, excluded)
                 if is_left_out is None:
                     is_left_out = ignored.has(entry.path, is_folder=is_folder)
                 if is_left_out or is_environment(entry):
                     continue
+
                 if is_folder:
                     pending.append((Path(entry.path), ignored.inside(Path(entry.path))))
                 elif entry.is_symlink() or entry.is_file():
@@ -253,6 +263,7 @@ def _within_limits(
             most = ", ".join(f"{name} ({count:,})" for name, count in folders)
             message = f"the project {root} has more than {MAX_FILES:,} files; most are in {most}"
             raise TooLarge(message, remedy=_REMEDY)
+
     if (total := sum(status.st_size for status in statuses.values())) > MAX_SIZE:
         largest = nlargest(5, ((status.st_size, path) for path, status in statuses.items()))
         raise TooLarge(

@@ -71,20 +71,24 @@ def _import_in_copy(
     with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as top:
         folder = _CopyFolder(source, Path(top).resolve())
         copy_project(source.project, folder.root, source.exclude, map(Path, env_files))
+
         of_host = {name: value for name, value in os.environ.items() if _OF_HOSTS.fullmatch(name)}
         import_path = folder.import_path(home.report, environ.get("PYTHONPATH", ""))
         environ = {**of_host, **environ, "PYTHONPATH": import_path}
         copied = report_of(folder.source, environ, home.report.interpreter)
+
     if copied.failure:
         kind = f"no module {copied.missing}" if copied.missing else copied.failure.partition(":")[0]
         return Trial(
             kind + copied.place_in(folder.root, folder.root), moved=folder.inside(home.report)
         )
+
     values = _values(home.report, variables)
     changed = _different(values, _values(copied, variables, folder.in_project))
     changed -= {name for name, path in home.report.path_settings.items() if path in env_files}
     if changed and not (again := report_of(source, home.environ, home.report.interpreter)).failure:
         changed -= _different(values, _values(again, variables))  # times and random values
+
     settings = {name.partition(".")[0] for name in changed}
     return Trial("", tuple(sorted(settings)), folder.moved(copied))
 

@@ -25,6 +25,7 @@ def upload_warnings(
     in_place = f"or run in place, by a recipe with `{source_line(source, 'path')}`"
     for warning in _copy_warnings(source.application, copy, dotenv, trial):
         yield f"{warning}, {in_place}"
+
     unchecked = [
         file for file in dotenv.values if trial.changed or not dotenv.is_replaced(file, home)
     ]
@@ -38,6 +39,7 @@ def upload_warnings(
     else:
         names = [printable(Path(file).name) for file in dotenv.env_files]
         yield from variable_scan.dotenv_warnings(copy.own_modules(), set(names))
+
     if not dotenv.env_files and copy.has_unread_dotenv(Path(source.project, source.path)):
         yield "the file .env is not uploaded; if tasks read it when they run, list it in `env_file`"
 
@@ -51,17 +53,20 @@ def _copy_warnings(
             f"{application} cannot be imported in a copy of the project: {trial.failure}; "
             "upload what it needs"
         )
+
     if settings := copy.data_settings(trial.moved):
         yield (
             f"these settings would point into a copy of the project: {first_of(settings, 20)}; "
             "what tasks write there is seen by no other program, host or later version; "
             "use absolute paths outside of the project"
         )
+
     if changed := [printable(name) for name in trial.changed]:
         yield (
             f"in a copy of the project, {application} has other values of {first_of(changed, 20)}; "
             "set them in `env` or `env_file`, upload what they depend on"
         )
+
     if lacking := [*copy.lacking(dotenv.env_files), *copy.lacking_beside()]:
         yield (
             f"{application} reads files that are not uploaded: {first_of(lacking, 20)}; "

@@ -55,10 +55,12 @@ def dotenv_warnings(modules: Mapping[str, bytes], names: Collection[str]) -> Ite
 def _reading_lines(content: bytes, names: Collection[str]) -> set[int]:
     if not names or not any(word.encode() in content for word in (*names, "dotenv_values")):
         return set()
+
     try:
         tree = ast.parse(content)
     except (SyntaxError, ValueError, RecursionError):
         return set()
+
     aliases = {
         target.id
         for node in ast.walk(tree)
@@ -66,6 +68,7 @@ def _reading_lines(content: bytes, names: Collection[str]) -> set[int]:
         for target in node.targets
         if isinstance(target, ast.Name)
     }
+
     functions = (
         node for node in ast.walk(tree) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
     )

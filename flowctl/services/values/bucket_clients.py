@@ -91,6 +91,7 @@ def _settings_errors(url: str) -> Iterator[None]:
         from botocore.exceptions import BotoCoreError, ClientError
     except ImportError as error:
         raise _without_boto3(url) from error
+
     try:
         yield
     except ImportError as error:

@@ -212,8 +212,10 @@ def parse(url: str) -> tuple[str, str, dict[str, str]]:
         parts = urlsplit(url)
     except ValueError as error:
         raise InvalidInput(f"invalid URL of a store: {error}", remedy=remedy) from error
+
     options = dict(parse_qsl(parts.query))
     prefix = parts.path.strip("/")
+
     if "@" in url:
         raise InvalidInput(
             "the URL of a store must not contain credentials",
@@ -225,6 +227,7 @@ def parse(url: str) -> tuple[str, str, dict[str, str]]:
         ("http://", "https://")
     ):
         raise InvalidInput(f'invalid store "{url}"', remedy=remedy)
+
     return parts.netloc, prefix and f"{prefix}/", options
 
 

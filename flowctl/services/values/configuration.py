@@ -61,11 +61,13 @@ def set_store(control: Control, url: str) -> ChosenStore:
         credentials = _prepare_bucket(control, url)
     elif url not in (DEFAULT, DATABASE):
         url = _prepare_directory(control, url)
+
     setting = StoreSetting(url=url, credentials=credentials, set_at=control.clock.now())
     control.store.values.configure(setting)
     change_log.note(
         control, "update", f"flowctl store set {url}", (), f"values are stored in {url}"
     )
+
     location = stores.store_label(control, stores.resolve(control, url))
     return ChosenStore(location, needs_host_credentials=is_bucket and credentials is None)
 

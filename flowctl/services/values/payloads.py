@@ -50,6 +50,7 @@ def store_payloads(
         Unavailable: the store is full or unreachable.
     """
     is_needed = cache(lambda: _stores_plain_values(control))
+
     with tempfile.TemporaryDirectory(prefix="flowctl-") as folder:
         written = [
             _write(payload, folder)
@@ -59,6 +60,7 @@ def store_payloads(
             else payload
             for payload in payloads
         ]
+
         if files := sorted(Path(folder).iterdir()):
             control.may_send(network, socket)
             with needing_database(control, "a large value"):
@@ -66,6 +68,7 @@ def store_payloads(
                 with transfers.renewing(control, lambda: [file.stem for file in files]):
                     for file in files:
                         _put(control, url, network, file)
+
     return written
 
 
@@ -167,12 +170,14 @@ def with_stored_json(control: Control, value: Value) -> Value:
     ]
     if not is_json or not stored:
         return value
+
     known = control.store.values.find(ids_in(value.body))
     if (
         sum(known[reference[KEY]].size for reference in stored if reference[KEY] in known)
         > MAX_RESULT
     ):
         return value
+
     with _reader(control) as reader:
         body = _encode(reader.load_json(value.body)).encode(errors="replace")
     return Value(body, value.content_type)

@@ -176,6 +176,7 @@ def store_errors(control: Control, url: str) -> Iterator[None]:
             is_full = error.errno in (errno.ENOSPC, errno.EDQUOT)
         elif not (is_full := url == DATABASE and _means_full(error.message)):
             raise
+
         if is_full:
             remedy = (
                 "free space in it (flowctl gc), or choose another one (flowctl store set STORE)"

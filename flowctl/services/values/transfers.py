@@ -34,9 +34,11 @@ def put(control: Control, url: str, network: str, path: Path, *, may_link: bool 
     value = StoredValue(id=path.stem, store=url, size=path.stat().st_size)
     if (known := values.find([value.id]).get(value.id)) and known.is_complete:
         return
+
     with store_errors(control, url):
         store = open_value_store(control, url)
         values.begin(value, network)
+
         try:
             store.put(value.id, path, may_link=may_link)
             reach("value.written")
@@ -148,6 +150,7 @@ def delete_expired(control: Control) -> int:
     """Delete the expired values in the stores that this host can change; return their number."""
     deleted = 0
     unusable = set[str]()
+
     for value in control.store.values.expired():
         if value.store in unusable:
             continue
@@ -160,6 +163,7 @@ def delete_expired(control: Control) -> int:
         else:
             control.store.values.discard(value.id)
             deleted += 1
+
     return deleted
 
 

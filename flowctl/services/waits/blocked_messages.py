@@ -33,6 +33,7 @@ def explain_queues(
     """
     if not any(row.ready for row in rows):
         return list(rows)
+
     flows = control.store.flows
     ends: list[Socket | Plug] = [
         *flows.sockets(network),
@@ -46,6 +47,7 @@ def explain_queues(
         end.queue: known.get((end.network, _reader(end))) for end in ends
     }
     by_queue: dict[QueueName, Socket | Plug] = {end.queue: end for end in ends}
+
     is_unread = any(row.ready and not row.consumers and readers.get(row.name) for row in rows)
     busy = _busy_executors(control, network) if is_unread else Counter()
     return [_explain(row, readers.get(row.name), by_queue.get(row.name), busy) for row in rows]
@@ -111,16 +113,19 @@ def _explain(
         return replace(row, reason="")
     if reader is None or end is None:
         return replace(row, reason=_ORPHAN)
+
     limit = end.spec.queue.max_length
     full = (
         f"the queue is full ({limit:,} messages): senders wait"
         if limit and row.ready >= limit
         else ""
     )
+
     socket = end.name if isinstance(end, Socket) else end.spec.target
     obstacle = socket_state.main_obstacle(reader, socket)
     why = "" if row.consumers else _why_unread(reader, busy[reader.network, reader.name])
     if obstacle:
         why = obstacle.finding.text
+
     is_paused = obstacle is not None and obstacle.reason in socket_state.PAUSES
     return replace(row, reason="; ".join(filter(None, (why, full))), is_paused=is_paused)

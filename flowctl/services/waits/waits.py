@@ -94,6 +94,7 @@ def _as_pause(waits: Sequence[Wait]) -> Wait:
             groups[group.name] = WaitGroup(group.name, group.count + other.count, oldest)
         else:
             groups[group.name] = group
+
     return structs.replace(
         waits[0],
         reason=PAUSE,
@@ -117,6 +118,7 @@ def of_sockets(
         queue: known[name] for queue, name in targets.items() if name in known
     }
     latest = [name for name, socket in known.items() if socket.spec.join.mode is JoinMode.LATEST]
+
     by_reason: dict[tuple[QueueName, str], Wait] = {}
     for waiting_queue, reason, count, oldest, due in control.store.traffic.waits.totals(
         known, sockets_by_queue, latest
@@ -134,6 +136,7 @@ def of_sockets(
             oldest_at=oldest,
             due_at=due,
         )
+
     order = sorted(by_reason, key=lambda key: (key[0], [*REASONS].index(key[1])))
     return [_with_groups(control, known[key[0]], by_reason[key], groups) for key in order]
 
@@ -175,6 +178,7 @@ def _with_joins(control: Control, socket: Socket, wait: Wait, most: int) -> Wait
     if not rows:  # only gathers
         oldest = traffic.joins.gatherings(socket=socket.queue, limit=1)
         return structs.replace(wait, oldest_at=oldest[0].oldest_at if oldest else None)
+
     return structs.replace(
         wait,
         oldest_at=rows[0].oldest_at,
@@ -231,22 +235,26 @@ def explain(control: Control, calls: Sequence[Call]) -> dict[str, str]:
     waiting = {call.id: call for call in calls if call.status in statuses}
     if not (ids := list(waiting)[:_MOST_EXPLAINED]):
         return {}
+
     store = control.store
     now = control.clock.now()
     pause = cache(partial(pause_of, control))
     failed_at = cache(partial(_failed_compositions, control))
+
     sentences: dict[str, str] = {}
     for held in held_calls(control, HeldQuery(ids=ids)):
         failed = ""
         if held.reason is HoldReason.LIMIT:
             failed = failed_at(held.socket, held.limit_name).get(held.limit_partition, "")
         sentences[held.message.id] = held_text(held, now, pause(held.socket), failed)
+
     with suppress(StateDenied):  # an account that may only call
         for call_id, due_at in store.timers.due_times(ids).items():
             sentences.setdefault(call_id, f"{DELAYED} {clock_time(due_at, 'seconds')}")
         sentences |= dict.fromkeys(decided_calls(control, [waiting[id_] for id_ in ids]), DECIDED)
         sentences |= _explain_values(control, ids)
         sentences |= _explain_deadlines(control, [waiting[id_] for id_ in ids])
+
     for call in (call for call in waiting.values() if call.status is CallStatus.QUEUED):
         if text := pause(queue_of(call.network, call.socket)):
             sentences.setdefault(call.id, text)
@@ -272,10 +280,12 @@ def _explain_values(control: Control, ids: Sequence[str]) -> dict[str, str]:
     store = control.store
     now = control.clock.now()
     sentences = {}
+
     for call_id, waiting_queue, key in store.traffic.waits.joins_of(ids):
         network, name = split_queue(waiting_queue)
         socket = store.flows.socket(name, network)
         sentences[call_id] = "waits for the other values of its gather"  # unless it is in a join
+
         for row in joins.with_keys(control, socket, [key]):
             text = f"waits for {' and '.join(row.missing) or 'a value'}"
             if row.key != key:
@@ -283,6 +293,7 @@ def _explain_values(control: Control, ids: Sequence[str]) -> dict[str, str]:
             if row.times_out_at:
                 text += f"; timeout {age(row.times_out_at, now)}"
             sentences[call_id] = text
+
     return sentences
 
 
