@@ -60,9 +60,11 @@ class SingleCalls(LocalQueue):
         variables = {**{name: settings[name] for name in _HOME}, **variables}
         limit = max(run_request.seconds, _LEAST_LOAD_LIMIT)
         self.runner = load_apart(control, run_request.network, processor, variables, limit)
+
         super().__init__(
             local, [self.runner], LocalRunRequest(network=run_request.network, begin=())
         )
+
         self.sockets = {socket.name: socket for socket in self.runner.assignment.sockets}
         keys = str(control.settings.secret_keys)
         self.mask = Mask(executor_variables(self.runner.assignment, keys).secrets)

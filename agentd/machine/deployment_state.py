@@ -272,6 +272,7 @@ def _start(
         name, version, since=now, commit=environment.commit, environment=environment
     )
     state.recorded_worker = name
+
     return StartWorker(
         key=state.key,
         name=name,
@@ -361,9 +362,11 @@ def _can_stay(state: DeploymentState, worker: WorkerProcess) -> bool:
         return False  # too early to know
     if worker.environment is None or environment is None:
         return False
+
     is_restart = worker.version.restarts != version.restarts
     if is_restart or not worker.environment.is_same_for_worker(environment):
         return False
+
     if report.executor_generation == version.generation:
         worker.version = version
         state.reached_executors = 0
@@ -387,11 +390,13 @@ def set_assignment(state: DeploymentState, assignment: Assignment) -> None:
             state.worker.is_foreign = True
     if state.worker and state.worker.pid and state.worker.pid == assignment.superseded:
         _supersede(state, state.worker)
+
     state.assignment = assignment
     state.removed = False
     state.finished = False
     recorded = assignment.deployment
     state.reported = (recorded.status, recorded.reason, recorded.failed_version)
+
     if before not in (None, state.version):
         reset_failures(state)
 

@@ -124,6 +124,7 @@ def _in_folder(top: str) -> dict[str, os.stat_result]:
     files: dict[str, os.stat_result] = {}
     visited: set[tuple[int, int]] = set()
     level = [top]
+
     while level:
         below: list[str] = []
         for folder in level:
@@ -135,6 +136,7 @@ def _in_folder(top: str) -> dict[str, os.stat_result]:
             visited.add((status.st_dev, status.st_ino))
             below += _sort_entries(folder, files)
         level = sorted(below)
+
     return files
 
 
@@ -147,6 +149,7 @@ def _sort_entries(folder: str, files: dict[str, os.stat_result]) -> Iterator[str
         return
     if len(entries) > MAX_ENTRIES or any(entry.name == "pyvenv.cfg" for entry in entries):
         return
+
     for entry in entries:
         if entry.name.startswith(".") or entry.name in SKIPPED:
             continue

@@ -138,6 +138,7 @@ class IndexSettings:
         """Return the options and variables with which `uv pip` searches where pip does."""
         options = [f"--constraint={file}" for file in self._pip.get("constraint", "").split()]
         variables = self.connection()
+
         if self._has_no_index:
             options.append("--no-index")
         if self.pip_index:
@@ -150,6 +151,7 @@ class IndexSettings:
             variables["UV_EXTRA_INDEX_URL"] = " ".join(filter(None, [of_uv, *extras]))
         if extras and not self._uv_extras():
             options.append(BEST_MATCH)
+
         return options, variables
 
     def for_own_indexes(self, index: str, extras: Sequence[str]) -> dict[str, str]:

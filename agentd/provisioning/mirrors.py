@@ -154,11 +154,13 @@ class Mirror:
         for key, value in self.settings_in(commit, ".gitmodules"):
             if named := _MODULE.fullmatch(key):
                 modules.setdefault(named[1], {})[named[2]] = value
+
         known = {
             module["path"]: module
             for module in modules.values()
             if module.keys() >= {"path", "url"}
         }
+
         entries = self._entries(commit, list(known)) if known else {}
         return [
             Submodule(path, known[path]["url"], sha)

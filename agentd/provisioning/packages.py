@@ -166,6 +166,7 @@ class CodePackages:
             variables = BuildVariables(self._read_variables if is_needed else no_variables, lines)
         except (Refused, Misconfigured) as error:
             raise BuildFailed(error.message, remedy=error.remedy) from error
+
         named = (
             *located,
             *dependencies.requirements,
@@ -175,6 +176,7 @@ class CodePackages:
         words = " ".join([*named, *tool_environment().values()]).split()
         self._log.hide([secret for word in words if "://" in word for secret in passwords(word)])
         self._log.hide(list(variables.secrets()))
+
         for name in variables.missing():
             self._log.write(
                 f"the requirements refer to {name}, which is not in `env` or `env_file`"
@@ -216,12 +218,15 @@ class CodePackages:
         place = inside(self._checkout, path, self._log)
         if not place.exists():
             raise BuildFailed(f'dependencies: there is no "{path}", or it is not uploaded')
+
         if place.is_file():
             yield place.read_bytes()
             return
+
         files = (place / name for name in _DECLARATIONS)
         declarations = b"\0".join(file.read_bytes() for file in files if file.is_file())
         yield declarations
+
         is_imported = Path(dependencies.home).is_relative_to(path)
         for file in _source_files(place, skipped=BUILD_FOLDERS):
             if _lists_packages(file.relative_to(place), declarations):

@@ -116,6 +116,7 @@ class ProjectInstallation:
         """Install further requirements, which `arguments` name, like the project's own packages."""
         dependencies = self._dependencies
         arguments = [*self._constraints(requirements), *arguments]
+
         has_indexes = bool(dependencies.index or dependencies.extra_indexes)
         if dependencies.uv_folder or (has_indexes and self._uses_uv()):
             self._make_copy()
@@ -166,13 +167,16 @@ class ProjectInstallation:
         top = self._path(self._dependencies.top)
         variables = self._prepare_uv()
         common = ["--python", tools.python, "--no-python-downloads", "--no-progress"]
+
         if not self._dependencies.is_locked:
             (top / "uv.lock").unlink(missing_ok=True)
             tools.resolve([tools.uv, "lock", *common], _RESOLVING, variables, top)
+
         common += ["--frozen", "--no-default-groups", *self._uv_selection()]
         listing = top / "pylock.flowctl.toml"  # its paths start in its folder
         export = [tools.uv, "export", *common, "--quiet", f"--output-file={listing}"]
         tools.run(export, _READING, variables, top)
+
         selected = self._select(tomllib.loads(listing.read_text("utf-8")).get("packages", ()))
         skipped = [f"--no-install-package={name}" for name in self._begin(selected)]
         sync = [tools.uv, "sync", *common, "--inexact", "--no-editable", "--compile-bytecode"]
@@ -246,10 +250,12 @@ class ProjectInstallation:
         job = self._work / "poetry.json"
         job.write_text(json.dumps({"skipped": skipped}))
         runner = shutil.copy(POETRY_RUNNER, self._work)
+
         command = [tools.poetry_python, "-I", str(runner), str(job), *arguments]
         variables = {**tools.settings.connection(), "VIRTUAL_ENV": str(tools.folder)}
         top = self._path(self._dependencies.top)
         listing = Path(f"{job}.out")
+
         try:
             tools.resolve([*command, "--no-interaction", "--no-ansi"], what, variables, top)
         except BuildFailed:
@@ -264,6 +270,7 @@ class ProjectInstallation:
         groups = (*self._project.groups, *map(canonicalize_name, lock.get("default-groups", ())))
         selected = self._select(lock.get("packages", ()), groups)
         skipped = self._begin(selected)
+
         # uv does not get the extras and groups, which markers may name.
         rest = [
             {key: value for key, value in package.items() if key not in ("marker", "dependencies")}
@@ -272,6 +279,7 @@ class ProjectInstallation:
         ]
         for package in rest:
             package.get("directory", {}).pop("editable", None)
+
         if rest:
             self._edit(dependencies.file, lambda table: table.update(packages=rest))
             self._tools.uv_install(
@@ -297,16 +305,19 @@ class ProjectInstallation:
             check_locked(
                 selected.values(), self._path(dependencies.top), self._copy, self._project.allowed
             )
+
         self.origins = _indexes(selected)
         public = [name for name, index in self.origins.items() if is_pypi(index)]
         mirrored = public if self._tools.settings.replaces_pypi else []
         self._build_settings = self._read_build_settings(selected) if mirrored else {}
+
         pins: list[str] = []
         for name in mirrored:
             del self.origins[name]
             is_late = build_settings.needs_environment(self._build_settings, name)
             (self._late_pins if is_late else pins).append(_pin(selected[name]))
         self._install_mirrored(pins)
+
         imported = [name for name in dependencies.imported if "directory" in selected.get(name, {})]
         return sorted({*dependencies.skipped, *imported, *mirrored})
 
@@ -344,10 +355,12 @@ class ProjectInstallation:
         lines = [
             line for lines in dependencies.lines.values() for line in lines if line.is_requirement
         ]
+
         is_uv = self._uses_uv()
         install = self._uv_install if is_uv else tools.pip_install
         if lines and dependencies.tool in (Tool.PIP, Tool.UV_PIP):
             tools.add_seed_packages()
+
         main = GENERATED if GENERATED in dependencies.lines else dependencies.file
         for has_hash in sorted({line.has_hash for line in lines}, reverse=True):
             for file in dependencies.lines:
@@ -403,11 +416,13 @@ class ProjectInstallation:
         packages = {
             name: local for name, local in dependencies.imported.items() if local.is_required
         }
+
         options = []
         if is_uv:
             options += ["--excludes", self._write("excludes.txt", sorted(dependencies.skipped))]
         else:
             packages |= dict.fromkeys(OWN_NAMES, LocalProject(_own_version(), ""))
+
         for name, package in packages.items():
             # The version of some local packages is only known after a build, so any will do.
             requires = [

@@ -66,13 +66,16 @@ def fetch_code(
     place = place or (cache / "checkouts").joinpath
     if source.kind is SourceKind.GIT:
         return _from_git(source, cache, log, clock, allowed, place)
+
     if source.kind is SourceKind.PROJECT:
         checkout = projects.check_out(source, read, place, log, clock)
         root = _root(checkout, source, log)
         identity = f"project {checkout.name} {source.path}"
         return Code(identity, (str(root),), source.snapshot[:40], checkout.name)
+
     if source.kind is SourceKind.CODE:
         return Code(identity=f"code {source.code}")
+
     if source.path:
         _check_folder(Path(source.path), log)
     if source.kind is SourceKind.COMMAND:

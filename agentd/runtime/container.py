@@ -29,6 +29,7 @@ def receive(connection: socket.socket) -> "tuple[dict, list[int]]":  # type: ign
         files.frombytes(numbers[: len(numbers) - len(numbers) % files.itemsize])
     if not data:
         os._exit(0)
+
     text = b""
     while len(text) < struct.unpack("I", data)[0]:
         chunk = connection.recv(1 << 16)
@@ -45,10 +46,12 @@ def execute(start_request: "dict", files: "list[int]") -> None:  # type: ignore[
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
     os.dup2(stdout, 1)
     os.dup2(stderr, 2)
+
     for number in (link, *permits):
         os.set_inheritable(number, True)
     for number in (stdout, stderr):
         os.close(number)
+
     numbers = [str(number) for number in (link, os.getppid(), *permits)]
     environment = dict(os.environ, **start_request["environment"])
     python = start_request.get("python")  # a mounted one

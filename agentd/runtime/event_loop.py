@@ -48,12 +48,14 @@ class EventLoop:
         self.loop.set_task_factory(self._create_task)
         if not is_shared:
             asyncio.set_event_loop(self.loop)
+
         self._main: Any = None
         """The task of the running call."""
         self._earlier: set[Any] = set()
         """The tasks that existed before the call."""
         self._parents: weakref.WeakKeyDictionary[Any, Any] = weakref.WeakKeyDictionary()
         """The task that started each task during the call; None for a callback of the loop."""
+
         self.run_for_thread: Callable[[Any], Any] | None = None
         """Replaces `run` while the loop runs many calls."""
         self._failed: set[Any] = set()

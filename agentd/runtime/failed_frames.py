@@ -22,13 +22,16 @@ def release_locals(error: BaseException) -> None:
     visited = set()
     cleared: set[FrameType] = set()
     pending = [error]
+
     while pending:
         error = pending.pop()
         if id(error) in visited:
             continue
+
         visited.add(id(error))
         causes = (error.__cause__, error.__context__)
         pending += [*members_of(error), *(cause for cause in causes if cause is not None)]
+
         for frame, _line in traceback.walk_tb(error.__traceback__):
             # The callers of a function that has caught an exception are not in its traceback.
             caller: FrameType | None = frame

@@ -185,9 +185,11 @@ def _single_failure(error: BaseException, groups: Sequence[BaseException] = ()) 
         cause = error.__cause__
         shown = trace(cause) if cause is not None and error.kind == "override" else ""
         return {"type": error.kind, "message": explain(error), "traceback": shown}
+
     module = sys.modules.get(_FAILURE_VALUES)
     if module and isinstance(error, module.Failure):
         return {**_raised_failure(error, groups), "is_input": module.is_input(error)}
+
     kind = type(error)
     return {
         "type": kind.__name__,

@@ -137,15 +137,18 @@ class Python:
         """
         call["wire"] = wire
         call["values"] = self._values
+
         if "tests" in call:
             return self._test(call, body)
         if "batch" in call or self._application.starts_calls:
             task: Any = self._tasks.get(call["task"]) or self._find(call["task"])
             return task.start(call, body, self._limit)  # type: ignore[no-any-return]
+
         result, offered = self._call(call["task"], call, body)
         if not offered and type(result) in PLAIN and "credits" not in call:
             content_type, body = write_value(result, self._limit, call)
             return Outcome(content_type, body)
+
         emitter = Emitter(wire, call, offered, self._limit)
         if inspect.isgenerator(result):
             return emitter.finish(emitter.exhaust(result), True)
@@ -205,6 +208,7 @@ class Python:
                 sys.stderr.write(f"warning: all calls of this task will fail: {fault}\n")
             # Only the calls of this task fail, each with this reason.
             task = self._application.faulty_task(name)
+
         return {
             "name": name,
             "module": task.module or self._application.module_of(name),

@@ -81,6 +81,7 @@ def _libraries_with_threads(known: Collection[int]) -> dict[int, str]:
     threads = thread_ids().difference(known, _python_ids())
     if not threads:
         return {}
+
     deadline = time.monotonic() + _SPIN_SECONDS
     code = _LoadedCode()
     libraries = {}

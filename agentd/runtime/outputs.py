@@ -144,9 +144,11 @@ class Emitter:
             raise Fault(
                 "result", f"{message}; use `yield`, or remove `stream: true` from the socket"
             )
+
         routes = self._empty() if self._offered else None
         if type(result) not in PLAIN and type(result).__module__ == _COMPOSITIONS:
             return self._compose(result, generator)
+
         if type(result) not in PLAIN and is_route(result):
             routes = _plugs_of(result)
             result = result.result
@@ -154,6 +156,7 @@ class Emitter:
             self._check(name)
         if self._has_routed:
             self._keep_routes(routes)
+
         content_type, body = write_value(result, self._limit, self._call)
         return Outcome(content_type, body, generator, routes)
 

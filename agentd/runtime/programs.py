@@ -58,14 +58,17 @@ class Command:
             raise Fault("command", "the command is empty")
         if shutil.which(self._command[0]) is None:
             raise Fault("command", f'there is no program "{self._command[0]}" that can be run')
+
         protocol = os.environ.get(PROTOCOL) or "lines"
         if protocol not in ("lines", "ids"):
             raise Fault("command", f'{PROTOCOL} is "{protocol}"; expected "ids" or "lines"')
+
         self._python = setup.get("python") or [sys.executable]
         """The command that starts this interpreter."""
         self._limit = int(setup.get("frame_cap") or 0)
         self._values = setup.get("values")
         self._ids = itertools.count(1) if protocol == "ids" else None
+
         self._program: Program | None = None
         self._served = 0
         """Calls that the process has answered: what it writes now may still belong to them."""
@@ -153,6 +156,7 @@ class Command:
                 f"the program wrote a line before it had read this call, so its answer cannot be "
                 f"distinguished from other output: {shown}; {_REMEDY}",
             )
+
         try:
             parse(line.decode())
         except (ValueError, RecursionError) as error:

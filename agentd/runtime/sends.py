@@ -233,6 +233,7 @@ class Sends(sending.Dispatcher):
         parent_id = call["id"]
         if "batch" in call:
             parent_id = "" if first.parent is None else _parent_in(call, first)["id"]
+
         try:
             with nullcontext() if call["wire"].has_reader else self.requesting:
                 if self.own_call() is not call:
@@ -244,6 +245,7 @@ class Sends(sending.Dispatcher):
                 first.task.name,
                 refusal,
             )
+
         return [self._collect(call, request) for request in requests]
 
     def _send_between_calls(self, request: sending.Request) -> SentCall:

@@ -143,6 +143,7 @@ def run_beat_in_fork(setup: dict[str, Any], wire: Wire) -> bool:
     path = setup.get("shared_import") if setup.get("is_beat") else ""
     if not path or wire.has_data or not (connection := _connect(path)):
         return False
+
     body = encode([os.environ[TOKEN_VARIABLE], setup]).encode()
     with connection:
         try:
@@ -152,6 +153,7 @@ def run_beat_in_fork(setup: dict[str, Any], wire: Wire) -> bool:
         except (OSError, ValueError):
             os.write(1, b"beat cannot share that import, and imports the application again\n")
             return False
+
         for relayed in (TIMEOUT, CANCEL, DUMP_STACK):
             signal.signal(relayed, lambda number, _frame: os.kill(pid, number))
         with suppress(OSError):

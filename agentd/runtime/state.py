@@ -78,6 +78,7 @@ class State:
             self._folder = os.getcwd()
         self._mask = umask(0o077)
         umask(self._mask)
+
         self._environ = os.environ
         self._variables = dict(_bytes(os.environ))
         self._handlers = list(map(getsignal, _SIGNALS))
@@ -99,6 +100,7 @@ class State:
             or perf_counter() >= self._due
         ):
             self._restore_noted()
+
         if (sys.stdin, sys.stdout, sys.stderr) != self._streams:
             flush(sys.stdout, sys.stderr)
             sys.stdin, sys.stdout, sys.stderr = self._streams

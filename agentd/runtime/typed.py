@@ -85,11 +85,13 @@ class TypedTask(Task):
             args, kwargs = self._load(self._by_name(value, form), offered)
         except Mismatch as error:
             raise Fault("schema", str(error)) from None
+
         declared = self.declared
         if declared and (declared.takes_context or declared.app.hooks.around_call):
             result = run_task(declared, context_of(form), args, kwargs, self._wait)
         else:
             result = self.function(*args, **kwargs)
+
         if type(result) in PLAIN:
             return dump_result(signature.result, result)
         if inspect.isgenerator(result):
@@ -178,6 +180,7 @@ def _run_input(call: dict[str, Any], run_id: str, task: Any) -> Any:
     socket, is_named, text = call["wire"].request(call["id"], "run_input", run_id)
     if socket.partition(".")[2] != task.name:
         raise RuntimeError(f"this run began with {socket}, not with {task.name}()")
+
     signature = task.signature
     value = read_value(JSON, text.encode(), call, keeps_marks=True)
     parameters = [describe(*numbered) for numbered in enumerate(signature.parameters)]
@@ -185,6 +188,7 @@ def _run_input(call: dict[str, Any], run_id: str, task: Any) -> Any:
         (parameter["name"], parameter["kind"], parameter["has_default"]) for parameter in parameters
     ]
     given = value if is_named else arguments_of(value, kinds)
+
     first = signature.parameters[0]
     if first.name not in given:
         return first.default

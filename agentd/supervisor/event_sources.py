@@ -152,6 +152,7 @@ class Builders:
         environment = None
         reason = "build: unexpected error, see the log of agentd"
         before: tuple[object, ...] = ()
+
         keep_capabilities()  # a build runs foreign code
         try:
             with self._slots:

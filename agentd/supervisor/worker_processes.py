@@ -110,6 +110,7 @@ class WorkerProcesses:
         """Take the program of a worker, and that of a process that forks workers, if any."""
         self.folder = agent_folder(settings.paths, agent)
         self.folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+
         self._agent = agent
         self._program = tuple(program)
         self._environment = _inherited_environment(environ) | settings.environment()
@@ -118,6 +119,7 @@ class WorkerProcesses:
         self._heartbeat = agent_heartbeat(self.folder)
         self.wakeup_pipe = self.folder.with_name(f"{self.folder.name}.bell")
         """Pipe that workers write to after updating their status file."""
+
         self._logs = settings.paths.logs / "workers"
         self._registry = WorkerRegistry(self.folder)
         self._processes: dict[Key, Process] = {}
@@ -173,9 +175,11 @@ class WorkerProcesses:
             registered = read_identity(str(path))
         except Misconfigured:
             return None
+
         identity = _identify(pid, registered.token)
         if identity is None:
             return None
+
         key = Key(registered.network, registered.deployment)
         return RegistryEntry(
             name=registered.worker,
@@ -369,6 +373,7 @@ class WorkerProcesses:
         """Remove the files of a worker that has ended, except its log."""
         if left := processes.kill_family(token):
             _log.warning("worker %s left %d processes, which were killed", name, left)
+
         scratch = self._path(name, "scratch")
         clean_up_after_worker(scratch, token)
         if written := [printable(file.name) for file in sorted(scratch.glob("[!.]*"))]:
@@ -380,6 +385,7 @@ class WorkerProcesses:
             )
         shutil.rmtree(scratch, ignore_errors=True)
         remove_scratch(token)
+
         gpu_assignments.release_worker(self.folder, token)
         for ending in ("json", "status", "bell", "code", "canary"):
             self._path(name, ending).unlink(missing_ok=True)

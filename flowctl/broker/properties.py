@@ -83,6 +83,7 @@ def to_properties(message: Message) -> dict[str, Any]:
     """
     check_size(message)
     headers = _headers(message)
+
     properties: dict[str, Any] = {
         "message_id": message.id,
         "correlation_id": message.run_id,
@@ -93,6 +94,7 @@ def to_properties(message: Message) -> dict[str, Any]:
         properties["reply_to"] = message.reply_to
     if message.sent_at:
         properties["timestamp"] = headers[_SENT] // 1_000_000  # it holds whole seconds only
+
     if not _is_plain(f"{message.id}{message.run_id}{message.content_type}{message.reply_to}"):
         for name in _SHORT:
             _check_name(name, properties.get(name, ""))
@@ -253,11 +255,13 @@ def _read_short_strings(properties: Mapping[str, Any]) -> Sequence[Any]:
         get("content_type", ""),
         get("reply_to", ""),
     )
+
     try:
         if _is_plain("".join(values)):
             return values
     except TypeError:  # not all are texts
         pass
+
     texts = list(map(_read_text, _SHORT, values))
     for name, text in zip(_SHORT, texts, strict=True):
         if name != "reply_to":  # it is not stored

@@ -63,11 +63,13 @@ def absent_agent(
     observed = liveness.with_overdue(agents, now, has_scheduler=has_scheduler)
     known = {agent.name: agent for agent in observed}
     has_other = has_scheduler and any(agent.status is AgentStatus.RUNNING for agent in agents)
+
     for deployment in deployments:
         is_moved = has_other and not deployment.pinned
         is_deleted = has_scheduler and deployment.requested_status is Desired.REMOVED
         if is_moved or is_deleted:
             continue
+
         agent = known.get(deployment.agent)
         if agent is None:
             return replace(findings.no_agent(agents), text=f"there is no agent {deployment.agent}")

@@ -127,6 +127,7 @@ def fail_child(program: Node, path: Path, failure: Failure) -> Iterator[Move]:
     if tolerant is None:
         yield Break(path, failure)
         return
+
     node = at(program, tolerant)
     index = path[len(tolerant)]
     if isinstance(node, Guard):

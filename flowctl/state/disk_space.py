@@ -101,11 +101,13 @@ class DiskSpace(Repository):
         page = self._pragma("page_size")
         unused = self._pragma("freelist_count")
         used = page * (self._pragma("page_count") - unused)
+
         location = self.database.driver.location
         cause = (
             f"{size(page * unused)} of {location} are unused; "
             "it shrinks only if it is rewritten once"
         )
+
         if Schema(self.database).is_shared():
             remedy = (
                 f"it has tables of other applications; if they allow it: sqlite3 {location} VACUUM"

@@ -244,6 +244,7 @@ class CeleryTask(Task):
         self._application = application
         self.offers = ()
         self.is_async = False
+
         parameters = parameters_of(self.function)
         self.arguments = [
             describe(position, parameter) for position, parameter in enumerate(parameters)

@@ -148,6 +148,7 @@ class ExecutorBackend(RecordBackend):
                 meta = self._get_result_meta(None, state, None, request)
                 self._store_meta(task_id, state, {**meta, RESULT_OF: call_id})
                 return
+
         super()._store_result(task_id, result, state, traceback, request)
 
     def _has_details(self, request: Any) -> bool:

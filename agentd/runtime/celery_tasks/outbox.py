@@ -89,15 +89,18 @@ class Outbox:
         body = encode(message.value).encode()
         request = self._request
         is_later = message.value.get(CELERY, {}).get("retries", 0) > request["retries"]
+
         with self._lock:
             if not self.is_immediate:
                 self._check_queue(message)
+
             if is_later and message.task_id == request["id"] and self.retry is None:
                 self.retry = message
                 return
             if self.is_immediate and len(body) <= LARGEST:
                 self._commit_alone(message, body)
                 return
+
             if _is_after_function():
                 self._of_canvas.add(message.task_id)
             self._waiting.append((message, body))
@@ -213,6 +216,7 @@ class Outbox:
                     )
                     for sent, body in waiting
                 ]
+
             if self.retry:
                 report["retry"] = self._send(self.retry, write_json(self.retry.value, self.call))
         return report

@@ -58,6 +58,7 @@ def request_of(
     except Exception as error:
         text = f"the input is no valid task message: {type(error).__name__}: {error}"
         raise Fault("malformed", text) from error
+
     request.request_dict.update(message.payload[2], is_eager=False)
     return request
 

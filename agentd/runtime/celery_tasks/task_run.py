@@ -86,10 +86,12 @@ class TaskRun:
         except Exception as error:  # of an errback or a handler; the failure is stored by now
             self._end(error, states.FAILURE)
             raise
+
         state, value = (info.state, info.retval) if info else (states.SUCCESS, result)
         if state == states.SUCCESS:
             self.outbox.detach_retry()
         outcome = self._end(value, state)
+
         if self.outbox.retry or state == states.RETRY:
             self._retry(value if state == states.RETRY else None, result)
         if state == states.REJECTED and value.requeue:
@@ -108,8 +110,10 @@ class TaskRun:
         hard = hard or task.time_limit or self._owner.time_limit
         soft = soft or task.soft_time_limit or self._owner.soft_time_limit
         arguments = request.id, request.args, request.kwargs, request.request_dict
+
         with logging_errors(request):
             request.on_accepted(os.getpid(), monotonic())
+
         try:
             if hard or soft:
                 result, info, seconds, text = self._within_limits(task, arguments, hard, soft)
@@ -118,6 +122,7 @@ class TaskRun:
         except BaseException:
             worker_state.task_ready(request)
             raise
+
         with logging_errors(request):
             request.on_success((1, result, seconds) if info else (0, text, seconds))
         return result, info

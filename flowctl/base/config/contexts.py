@@ -95,6 +95,7 @@ def _read_context(name: str, table: Any, file: Path) -> Context:
         raise Misconfigured(
             f"{file}: context {name} must be a table", remedy=f"write [contexts.{name}]"
         )
+
     for key, value in table.items():
         if key not in _KINDS:
             known = ", ".join(_KINDS)
@@ -104,6 +105,7 @@ def _read_context(name: str, table: Any, file: Path) -> Context:
         if not isinstance(value, _KINDS[key]):
             expected = "true or false" if _KINDS[key] is bool else "a string"
             raise Misconfigured(f"{file}: context {name}: {key} must be {expected}")
+
     try:
         return check(Context(name=name, **table))
     except InvalidInput as error:

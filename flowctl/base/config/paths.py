@@ -107,6 +107,7 @@ def _home(environ: Mapping[str, str]) -> Path:
             f'FLOWCTL_HOME is not set, and HOME is "{home}", which is not an absolute path',
             remedy=REMEDY,
         )
+
     if account := users.own_account():
         return Path(account.home or "/")
     raise Misconfigured(

@@ -260,6 +260,7 @@ def _choose_environment(
     parent = environ.get(PARENT_NETWORK, "")
     is_production = environ.get(PARENT_IN_PRODUCTION) == parent
     of_task = "" if is_production else environments.environment_in_name(parent)
+
     if given := overrides.get("environment"):
         chosen = environments.parse(given, "--environment")
         if of_task and chosen != of_task:
@@ -268,6 +269,7 @@ def _choose_environment(
                 remedy="omit --environment",
             )
         return chosen, LINE
+
     if of_task:
         return of_task, f"environment {PARENT_NETWORK}"
     if (text := environ.get(environments.VARIABLE)) is not None:
@@ -348,9 +350,11 @@ class _Sources(Struct, frozen=True):
         yield from self.context_layers_if("file")
         yield from self.context_layers_if("project")
         yield self.project
+
         for name, path in find_credentials(self.environ):
             yield {name: f"@{path}"}, f"credential {path.name}"
         yield from self.context_layers_if("environment")
+
         if self.environ.get("FLOWCTL_SSH"):
             _check_only_ssh(
                 [name for name in SERVERS if self.environ.get(f"FLOWCTL_{name.upper()}")]
@@ -359,6 +363,7 @@ class _Sources(Struct, frozen=True):
             variable = f"FLOWCTL_{name.upper()}"
             if self.environ.get(variable):
                 yield {name: self.environ[variable]}, f"environment {variable}"
+
         yield from self.context_layers_if("line")
         yield self.line
 
@@ -426,6 +431,7 @@ def _here() -> Path:
 def _gather(sources: _Sources) -> tuple[dict[str, str], dict[str, str]]:
     values = dict(DEFAULTS)
     origin = dict.fromkeys(DEFAULTS, "default")
+
     for layer, place in sources.layers():
         urls = {}
         if address := layer.get("ssh", "").strip():
@@ -435,6 +441,7 @@ def _gather(sources: _Sources) -> tuple[dict[str, str], dict[str, str]]:
         for name, value in {**layer, **urls}.items():
             values[name] = value.strip()
             origin[name] = place
+
     for name in DEFAULTS:
         if name != "secret_keys":  # it names a file in both forms
             values[name] = _from_file(name, values[name], origin[name])
@@ -477,6 +484,7 @@ def _read_file(config: Path) -> Mapping[str, Any]:
         raise Misconfigured(
             f'{config}: unknown setting "{unknown[0]}"', remedy=f"use one of {known}"
         )
+
     named = contexts_in(document, config).values()
     urls = [
         *document.values(),
@@ -512,11 +520,13 @@ def _from_file(name: str, value: str, origin: str) -> str:
     """Return the content of the file if `value` is `@/path`, else the value itself."""
     if not value.startswith("@"):
         return value
+
     path = Path(value[1:])
     try:
         secret = read_secret(path)
     except OSError as error:
         raise Misconfigured(f"{origin}: cannot read {path}: {error.strerror}") from error
+
     # Empty would mean the default: the embedded cluster, all networks, all sources.
     is_empty = not secret and name != "adaptors"
     if is_empty or (name not in _LISTS and len(secret.splitlines()) > 1):

@@ -98,6 +98,7 @@ def line_of(text: str, keys: Sequence[str], word: str = "") -> int:
     best = 0
     depth = 0
     table = []
+
     for number, line in enumerate(lines, 1):
         if header := _HEADER.match(line):
             table = _key_parts(header[2])
@@ -106,9 +107,11 @@ def line_of(text: str, keys: Sequence[str], word: str = "") -> int:
             path = [*table, *_key_parts(pair[1])]
         else:
             continue
+
         if len(path) > depth and path == list(keys[: len(path)]):
             best = number
             depth = len(path)
+
     if word and best:
         with_word = (n for n, line in enumerate(lines[best - 1 :], best) if word in line)
         return next(with_word, best)

@@ -82,6 +82,7 @@ def set_up(level: str, log_format: str = "auto") -> None:
         log_format = "journal"
     elif log_format == "auto":
         log_format = "text" if sys.stderr.isatty() else "json"
+
     formatters = {
         "text": TextFormatter(),
         "json": JsonFormatter(),
@@ -89,6 +90,7 @@ def set_up(level: str, log_format: str = "auto") -> None:
     }
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(formatters[log_format])
+
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(level.upper())

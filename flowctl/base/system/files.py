@@ -32,6 +32,7 @@ def open_atomically(
     # A random name: other threads and processes may write the same file, or have left a part of it.
     partial = f"{path}.{os.urandom(4).hex()}.partial"
     number = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=dir_fd)
+
     try:
         with os.fdopen(number, "wb") as file:
             yield file
@@ -43,6 +44,7 @@ def open_atomically(
         with suppress(OSError):
             os.unlink(partial, dir_fd=dir_fd)
         raise
+
     if is_durable:
         sync_folder(path.parent, dir_fd)
 

@@ -67,12 +67,14 @@ class Screen:
         if "\x1b" in text[-2048:] and (unfinished := _UNFINISHED.search(text)):
             text = text[: unfinished.start()]
             self._unfinished = unfinished[0]
+
         moves = "\r" in text or ("\x1b" in text and _ESCAPED_MOVE.search(text))
         if moves or self._returned or len(self._rows) > 1:
             done = self._draw(text)
         else:
             done, newline, self._rows[0] = (self._rows[0] + text).rpartition("\n")
             done += newline
+
         if len(self._rows[0]) > LONGEST and len(self._rows) == 1:
             done = done + self._rows[0]
             self._rows[0] = ""
@@ -100,6 +102,7 @@ class Screen:
                 self._go_up(int(move[1] or 1))
             elif self._returned or move[1] == "2":
                 self._rows[self._row] = ""
+
         self._put(text[begin:])
         return "".join(done)
 

@@ -41,11 +41,13 @@ class EmbeddedSubscription:
         self.mark_of: Callable[[QueueName], float] = lambda _queue: 0.0
         self.on_blocking: Callable[[Sequence[Tag]], None] | None = None
         """Never called: each message returns on its own."""
+
         self.prefetch = 0
         self.queues: dict[QueueName, QueueSpec | None] = {}
         """The spec of each queue by name; None if the queue was never found."""
         self.queue_ids: dict[int, QueueName] = {}
         self.unacked: set[int] = set()
+
         self.may_have_messages = True
         """Whether its queues may hold messages that were not checked yet."""
         self.is_reserving = False

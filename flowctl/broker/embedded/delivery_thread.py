@@ -148,17 +148,20 @@ class DeliveryThread:
         poller.register(self._waker, select.POLLIN)
         for descriptor in self.offers.descriptors():
             poller.register(descriptor, select.POLLIN)
+
         # Descriptors are checked in this order, so an offer never arrives without the
         # notifications of the messages that were published before it.
         notifications = -1
         if self._presence is not None:
             notifications = self._presence.socket.fileno()
             poller.register(notifications, select.POLLIN)
+
         ready = dict(poller.poll(self._time_left(self.offers.write_due()) * 1000))
         # More than one read is rarely needed: the rest ends the next sleep at once.
         if ready.pop(self._waker.fileno(), None):
             self._waker.drain()
         offers = self.offers.read(ready)
+
         if notifications in ready and self._drain_wakeups():
             self._reserving = threading.get_ident()
             has_room = self.consumers.check_all_queues()
@@ -279,8 +282,10 @@ class DeliveryThread:
                     lambda tx: sessions.renew(tx, session), sessions.LEASE
                 )
             return
+
         if not self._renewal.done():
             return
+
         renewal = self._renewal
         self._renewal = None
         error = renewal.exception()

@@ -220,8 +220,10 @@ class OfferReceiver:
             listener.close()
             self._listener = None
             return
+
         connection.setblocking(False)
         self._connections[connection.fileno()] = connection
+
         if len(self._connections) > MAX_CONNECTIONS:
             with self._lock:
                 busy = {offer.connection for offer in self._unanswered.values()}

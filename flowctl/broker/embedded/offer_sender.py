@@ -92,11 +92,13 @@ class OfferSender:
         packet = _packet(outgoing) if until_deadline() > 2 * OFFER_TIMEOUT else b""
         if not packet or not (session := self._consumer(queue)):
             return outgoing
+
         try:
             answer = self._exchange(session, packet)
         except OSError:  # it was not sent
             self._pause(queue, BUSY_PAUSE)
             return outgoing
+
         if not answer:
             self._pause(queue, CACHED_FOR)
             return outgoing.as_repeat()

@@ -152,6 +152,7 @@ def locate(
     ).fetchone()
     if row is None:
         return None
+
     name, owner, queue, seq, number, properties, body = row
     ahead = None
     if owner == READY:
@@ -159,6 +160,7 @@ def locate(
             "SELECT count(*) FROM message WHERE owner = ? AND queue = ? AND (seq, id) < (?, ?)",
             (READY, queue, seq, number),
         ).fetchone()
+
     message = show(properties, body)
     delivered = owner not in (READY, DELAYED)
     return QueuePosition(queue=name, message=message, ahead=ahead, delivered=delivered)

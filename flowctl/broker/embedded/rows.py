@@ -64,6 +64,7 @@ class Transaction:
         """Wall clock time, for times that must survive a restart of the machine."""
         self.uptime = uptime
         """Monotonic time, equal in all processes, for leases."""
+
         self.touched: set[int] = set()
         """Queues whose consumers must be notified."""
         self.next_due: float | None = None
@@ -72,6 +73,7 @@ class Transaction:
         """The session of this process, which needs no notification."""
         self.after: list[Callable[[], object]] = []
         """Actions after the commit."""
+
         self._queues: dict[QueueName, QueueRow | None] = {}
         self._counts: dict[int, dict[str, int]] = {}
         """Changes of the counters that are not written yet, by queue."""
@@ -183,8 +185,10 @@ def reserve(
         " WHERE c.session = ? AND c.number = ? AND q.ready > 0 ORDER BY q.id",
         (session, number),
     ).fetchall()
+
     rotation = rotation % len(queues) if queues else 0
     queues = sorted(queues[rotation:] + queues[:rotation], key=lambda queue: mark_of(queue[1]))
+
     reserved: list[ReservedMessage] = []
     while queues and remaining:
         share = max(1, remaining // len(queues))
@@ -228,6 +232,7 @@ def process_due(tx: Transaction) -> None:
     ).fetchall()
     if due:
         _promote(tx, due)
+
     expired = tx.execute(
         "SELECT m.id, m.queue, c.properties, c.body"
         " FROM message m INDEXED BY message_expiry JOIN content c ON c.id = m.id"
@@ -269,6 +274,7 @@ def _write(tx: Transaction, accepted: Sequence[tuple[NewMessage, QueueRow]]) -> 
         tx.plan(expires_at)
         tx.count("ready", row.id, 1)
         tx.touched.add(row.id)
+
     tx.executemany(
         "INSERT INTO message (id, queue, owner, seq, message_id, expires_at)"
         " VALUES (?, ?, ?, ?, ?, ?)",

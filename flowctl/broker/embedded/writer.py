@@ -81,15 +81,18 @@ class Writer(FileUser):
         self._jobs: deque[Job] = deque()
         self._changed = threading.Condition()
         self._closing = False
+
         self._log = -1
         """The descriptor of the write-ahead log; -1 while it is not open."""
         self._unsynced_since: float | None = None
         """Time of the first commit that is not synced yet."""
+
         self._thread = threading.Thread(target=self._run, name=f"{name}-writer", daemon=True)
         self._started = False
         self._current: list[Job] = []
         self._doing: Job | None = None
         """The job that runs now; after an error outside a job it is None, and all jobs fail."""
+
         self._waker = SessionWaker()
         self._gate = Gate(sessions_folder(path))
         self.reserve_messages: Callable[[Transaction], None] = _reserve_nothing
@@ -137,6 +140,7 @@ class Writer(FileUser):
         if not is_idle or not self.at_work.acquire(blocking=False):
             self.submit(work, sync=False)
             return
+
         try:
             was_synced = self._unsynced_since is None
             job = Job(work, inf, Future(), sync=False)
@@ -145,6 +149,7 @@ class Writer(FileUser):
                 self._commit([job])
         finally:
             self.at_work.release()
+
         if was_synced or self._jobs:  # the thread has to sync later, or to repeat the job
             with self._changed:
                 self._changed.notify()
@@ -246,6 +251,7 @@ class Writer(FileUser):
                     # The caller has been told that the job failed, so it must not run any more.
                     self._doing.error = BrokerUnavailable(f"embedded broker {self._path} is busy")
             self._doing = None
+
             tx.flush()
             self.reserve_messages(tx)
             tx.flush()

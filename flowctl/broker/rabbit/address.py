@@ -156,6 +156,7 @@ def _context(place: str, tls: dict[str, Any]) -> ssl.SSLContext:
             f"{error.strerror or error}",
             remedy="check cacertfile, certfile, keyfile and password",
         ) from None
+
     if "ca" in tls:
         allow_private_authority(context)
     if not _is_verified(tls):

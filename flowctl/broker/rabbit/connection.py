@@ -233,6 +233,7 @@ class RabbitConnection:
         if node is None:
             connection.close()
             return
+
         self._abandon()
         self.connection = connection
         self.node = node
@@ -241,6 +242,7 @@ class RabbitConnection:
         self._received = (-1, self._since)
         connection.add_on_connection_blocked_callback(self._on_blocked)
         connection.add_on_connection_unblocked_callback(self._on_unblocked)
+
         if self._failures:
             _log.info("reconnected to %s", self._redacted_url)
         self._decided.set()

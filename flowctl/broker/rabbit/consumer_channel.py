@@ -89,6 +89,7 @@ class ConsumerChannel:
         """Those of them that the receiver has and has not settled."""
         self.done: list[Fetched] = []
         """Those of them that the receiver has acknowledged."""
+
         self.is_retired = False
         self.is_closing = False
         self._listener = listener
@@ -96,6 +97,7 @@ class ConsumerChannel:
         self._burst: tuple[QueueName, float] = NO_QUEUE, -inf
         self._barrier: QueueConsumer | None = None
         """The consumer whose confirmation the close waits for."""
+
         self._channel = connection.channel(on_open_callback=self._on_open)
         self._channel.add_on_close_callback(lambda _, error: listener.on_closed(self, error))
 

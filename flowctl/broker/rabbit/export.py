@@ -36,6 +36,7 @@ def ready(queue: QueueName, take: Take) -> Script[None]:
     reader = QueueReader(queue)
     unnamed: Counter[bytes] = Counter()
     size = CHUNK
+
     for _ in range(MAX_ROUNDS):
         # Messages that workers return meanwhile come before the others, which then need another
         # round.
@@ -44,6 +45,7 @@ def ready(queue: QueueName, take: Take) -> Script[None]:
             return  # it was deleted, with the messages held here
         if not (left := known[queue].ready):
             break
+
         while left > 0 and (fresh := (yield from reader.fetch(min(size, left)))):
             take(
                 [
@@ -53,6 +55,7 @@ def ready(queue: QueueName, take: Take) -> Script[None]:
             )
             size = chunk_after(sum(len(raw.body) for raw in fresh) / len(fresh))
             left -= len(fresh)
+
     yield from reader.give_back()
 
 

@@ -54,6 +54,7 @@ def refusals(queues: Sequence[QueueSpec], *, by_network: bool) -> Script[list[Br
         publish_probe(by_network=by_network),
         *(declare(selected, by_network=by_network) for selected in specs),
     ]
+
     for script in [*scripts, *(_try_consuming(queue.name) for queue in queues)]:
         try:
             yield from script
@@ -64,6 +65,7 @@ def refusals(queues: Sequence[QueueSpec], *, by_network: bool) -> Script[list[Br
             denials[error.message] = error
         except QueueMismatch:
             continue  # it exists, and may be declared
+
     return list(denials.values())
 
 

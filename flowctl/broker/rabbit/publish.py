@@ -296,6 +296,7 @@ class Publisher:
         if self._link.denied:
             batch.end(self._link.error())
             return
+
         self._waiting.extend(messages)
         self._waiting_bytes += sum(len(message.body) for message in messages)
         if batch.is_patient:
@@ -305,23 +306,27 @@ class Publisher:
             silence = allowed / 2 if self._link.has_other_nodes else allowed
             now = self._clock.monotonic()
             self._review(_Wait(batch, now, min(timeout, allowed), silence, self._confirms))
+
         self._pump()
 
     def _review(self, wait: _Wait) -> None:
         """End an impatient batch, or decide when to look at it again."""
         if wait.batch.future.done():
             return
+
         age = self._clock.monotonic() - wait.began
         had_time = (
             self._is_usable and self._clock.monotonic() - self._usable_since >= _FIRST_CONFIRM
         )
         is_silent = had_time and self._confirms == wait.confirms and age >= wait.silence
+
         pause = wait.timeout - age
         if is_silent or not self._is_usable:
             pause = min(pause, self._bridge_outage(wait))
         # Also while connecting: the first node of a new sender may be one that is cut off.
         if age < wait.silence:
             pause = min(pause, wait.silence - age, BRIDGED / 2)
+
         if pause > 0:
             wait.batch.timer = self._loop.later(pause, lambda: self._review(wait))
         else:
@@ -523,6 +528,7 @@ class Publisher:
                 message.batch.record_refusal(message.id)
             else:
                 self._finish(message, self._topology.why_refused(message.queue))
+
         if self._renewal.is_requested:
             self._ready = False
             if not len(self._window) and self._channel.is_open:

@@ -41,10 +41,12 @@ class QueueLookups:
         self.subscribed = Event()
         """Set once every queue of the beginning was found, or found missing."""
         self.fault: FlowError | None = None
+
         self._loop = loop
         self._topology = topology
         self._on_found = on_found
         self._notify = notify
+
         self._connection: Any = None
         self._round = 0
         """Increases with each change of the connection; checks of earlier rounds are ignored."""

@@ -24,10 +24,12 @@ def parse_delivery(
     headers = properties.get("headers") or {}
     if "x-first-death-queue" in headers:
         properties = _with_origin(properties, headers)
+
     try:
         message = from_properties(properties, body)
     except Malformed as error:
         return Broken(tag=tag, queue=queue, body=body, reason=str(error))
+
     return Delivery(
         tag=tag,
         queue=queue,

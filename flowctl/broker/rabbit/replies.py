@@ -57,6 +57,7 @@ class ReplySender:
         connection = self._link.connection
         if not self._waiting or connection is None or not connection.is_open:
             return
+
         if self._link.blocked:
             self._waiting.clear()
         elif self._channel is not None:

@@ -81,6 +81,7 @@ def declare(specs: Sequence[QueueSpec], *, by_network: bool = False) -> Script[N
     for exchange in sorted({network_exchange(spec.name) for spec in specs}):
         yield from _network_exchange(exchange, by_network=by_network)
     fresh = False if by_network else (yield from _declare_due_route())
+
     errors: list[FlowError] = []
     if len(specs) < MANY_QUEUES:
         fresh |= yield from _declare_queues(specs, errors, by_network=by_network)
@@ -90,6 +91,7 @@ def declare(specs: Sequence[QueueSpec], *, by_network: bool = False) -> Script[N
         shares = [ordered[first::CHANNELS] for first in range(CHANNELS)]
         scripts = [_declare_queues(share, errors, by_network=by_network) for share in shares]
         fresh |= any((yield from together(scripts)))
+
     if fresh:
         yield pause(REGISTERED_AFTER)
     if errors:

@@ -161,9 +161,11 @@ class _Decision:
         self._call = call
         self._reports = reports
         self._is_final = is_final
+
         self._collectors = collectors = tickets.collectors
         self._handled = {name for report in reports for name in collectors.reach(report.queue)}
         """The names of the collectors that get a substitute."""
+
         awaiting = tickets.awaiting()
         self._gathers = [collector.name for collector in awaiting if collector.generator]
         """The names of the gathers that expect a ticket of the call, handled or not."""
@@ -173,6 +175,7 @@ class _Decision:
         """The open collectors that the call reaches without passing a gather."""
         self._direct_gathers = [collector for collector in self._direct if collector.generator]
         """The gathers whose `on_failure` decides."""
+
         self.waiting = self._waiting(self._direct_gathers)
         """The decision: the names of the collectors whose tickets the call keeps."""
 
@@ -244,9 +247,11 @@ class _Decision:
                 and self._behind(join).isdisjoint(self._gathers)
                 and self._behind(join).isdisjoint(self._handled)
             }
+
         # The values that one of them holds back have tickets for those behind it.
         while further := self._linked(waiting) - waiting:
             waiting |= further
+
         if self._is_final:
             # Without a retry, a join gets its ticket and is skipped. Only one behind a waiting
             # gather stays, since the values in that gather have tickets for it too.
@@ -311,6 +316,7 @@ class _Decision:
         remedy = (
             f"; flowctl cancel --run {self._call.run_id} ends the others" if self._is_final else ""
         )
+
         message = self._message.child(
             call_id,
             notice_value(f"{MISSING_VALUE_OF_CALL}{self._cause()}{remedy}"),

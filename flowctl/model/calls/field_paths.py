@@ -235,6 +235,7 @@ def _search(
     """Return the first field that a path can mean; add the unread ones before it to `stored`."""
     steps = parse(path)
     body = msgspec.Raw(value.body)
+
     try:
         if value.content_type == ARGUMENTS:
             candidates = _in_arguments(body, steps, parameters)
@@ -278,11 +279,13 @@ def _in_arguments(
     if not isinstance(members, dict):
         yield body, steps
         return
+
     is_stored = KEY in members
     sent = [] if is_stored else [name for name in members if name[:1] != "$"]  # not `$celery`
     if len(sent) == 1:
         yield from _in_value(members[sent[0]], steps, sent[0], ())
         return
+
     names = [parameter.name for parameter in parameters if is_stored or parameter.name in members]
     main = [name for name in _required(parameters) if name in names] or names
     if len(main) == 1 and steps[:1] == (main[0],):  # as if it were sent alone
@@ -314,12 +317,14 @@ def _follow(body: msgspec.Raw | None, steps: Steps) -> Scalar | StoredField | No
     for done in range(len(steps) + 1):
         if body is None:
             return None
+
         level = decode(body)
         if isinstance(level, dict) and KEY in level:
             return _in_reference(json.loads(bytes(body)), steps[done:])
         if done == len(steps):
             # A union would be made at each call.
             return None if isinstance(level, (list, dict)) else level
+
         if isinstance(level, list):
             index = _index(steps[done], len(level))
             body = None if index is None else level[index]

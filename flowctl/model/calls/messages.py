@@ -314,6 +314,7 @@ class Message(Value, frozen=True, kw_only=True):
             keyed=bool(options.key),
             sent_at=sent_at,
         )
+
         attributes = _sender_attributes(options)
         if options.lifetime and sent_at:
             attributes["expires"] = sent_at + timedelta(seconds=options.lifetime)
@@ -348,6 +349,7 @@ class Message(Value, frozen=True, kw_only=True):
             canvas=canvas,
             sent_at=sent_at,
         )
+
         attributes = run_attributes(self)
         return structs.replace(message, **attributes) if attributes else message
 

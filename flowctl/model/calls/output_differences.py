@@ -156,6 +156,7 @@ def _change(difference: FieldDifference, kind: str, varies: bool, hide: Hide) ->
         after = f"another order {after}"
     elif isinstance(old, str) and isinstance(new, str):
         before, after = _from_first_difference(before, after)
+
     return FieldChange(
         field=shortened(hide(_path(location, any_index=True))),
         path=shortened(hide(_path(location))),

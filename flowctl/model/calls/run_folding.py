@@ -142,6 +142,7 @@ class Folding:
         size = self._sizes.get(node.key)
         if row.more or size == 0:
             return []
+
         is_on_the_way = node.key in self._unfolded
         if size is None and is_on_the_way and self._is_filtered:
             return [FoldedRow(child) for child in node.children if child.key in self._on_the_way]
@@ -149,6 +150,7 @@ class Folding:
             size = PAGE
         if size is None and not is_on_the_way:
             return []
+
         chosen = {*node.children[: size or 0], *self._notable(node)}
         rows = [FoldedRow(child) for child in node.children if child in chosen]
         if more := len(node.children) - len(rows) + node.missing:

@@ -81,14 +81,17 @@ class _Builder:
         top_down = [call for parent in absent for call in self._below[parent]]
         for call in top_down:  # it grows during the iteration
             top_down += self._below.get(call.id, ())
+
         cycles = _cycles(top_down)
         later = {call.id for rounds in cycles.values() for call in rounds}
         for calls in self._below.values():
             calls[:] = [call for call in calls if call.id not in later]
+
         for call in reversed(top_down):
             self._nodes[call.id] = self._node_of(call)
             if call.id in cycles:
                 self._nodes[call.id] = self._cycle([call, *cycles[call.id]])
+
         tops = [self._without_parent(parent) for parent in absent]
         tops.sort(key=lambda node: node.begin)
         return _complete(self._container(RUN_KEY, NodeKind.RUN, _spliced(tops)))
@@ -245,18 +248,22 @@ class _Builder:
         """Return a loop. The record of its first round has the outcome of the whole loop."""
         loop = self._bare_node(call, children)
         loop.kind = NodeKind.LOOP
+
         later = set(rounds)
         others = [child for child in children if child not in later]
         followers = [child for child in others if child.call and child.call.plug]
+
         first.key = f"{call.id}/first"
         first.role = ""
         first.own_status = RunStatus.DONE
         first.end = max(first.begin, run_end(call) or first.begin)
         first.children = _spliced([child for child in others if child not in followers])
+
         loop.children = [_complete(first), *sorted(rounds, key=lambda node: node.begin)]
         self._counted(loop, self._further(call.id, call.socket), 0)
         if not followers:
             return loop
+
         chain = self._container(f"{call.id}/loop", NodeKind.CHAIN, [loop, *followers])
         return _complete(chain)
 
@@ -275,17 +282,20 @@ class _Builder:
         _complete(node)
         if node.is_unread:
             return node
+
         statuses = Counter(map(_status_as_part, node.children))
         for (_, status), count in further.items():
             statuses[_STATUSES.get(status, RunStatus.DONE)] += count
         if node.kind is NodeKind.LIST and node.is_step:
             total = max(total, *((part.position or 0) + 1 for part in node.children), 0)
         total = max(total, statuses.total())
+
         failed = statuses[RunStatus.FAILED]
         cancelled = statuses[RunStatus.CANCELLED]
         done = total - cancelled - sum(statuses[status] for status in OPEN_STATUSES)
         if not _keeps_failures(node):
             done -= failed
+
         # What follows from a send may be open although the send has finished.
         is_sent = node.kind is NodeKind.LIST and not node.is_step
         is_known = not is_sent or self._records.has_all_unfinished
@@ -429,6 +439,7 @@ def _explaining_child(node: RunNode) -> RunNode | None:
         return min(still_open, key=lambda child: OPEN_STATUSES.index(child.status))
     if node.has_own_failure or node.own_status in OPEN_STATUSES:
         return None
+
     # The record of a composition has the outcome of its steps, which may have been caught.
     is_kept = call is None and node.kind is NodeKind.LIST and _keeps_failures(node)
     follows_steps = (call is None and not is_kept) or node.own_status is not RunStatus.DONE

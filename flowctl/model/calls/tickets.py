@@ -350,11 +350,13 @@ def unite(every: Sequence[Tickets], ended_generator: str = "") -> Tickets:
             by_name[name].append(_without_position(ticket, mark) if mark else ticket)
         if ended_generator and tickets.scatters != scatters:
             scatters = tuple(entry for entry in scatters if entry in tickets.scatters)
+
     carried = {}
     surplus = []
     for name, parts in by_name.items():
         carried[name], *others = sorted(_merge(parts), key=_preference)
         surplus += [(name, ticket) for ticket in others]
+
     lost = frozenset[str]().union(*(tickets.lost for tickets in every))
     return Tickets(every[0].collectors, carried, scatters, surplus, lost)
 

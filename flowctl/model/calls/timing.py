@@ -48,13 +48,16 @@ class CallTimes(Struct):
         replied = self.replied or self.ended
         first = ("client: create the message", self.sent - self.began)
         last = ("client: return the result", self.ended - replied)
+
         worker = self.worker
         if worker is None:
             return [first, ("broker and worker", replied - self.sent), last]
+
         inside = _inside(worker)
         if worker.boot_id != self.boot_id:
             outside = replied - self.sent - sum(seconds for _, seconds in inside)
             return [first, ("broker and network, both ways", outside), *inside, last]
+
         accepted = min(self.confirmed, worker.delivered)
         return [
             first,

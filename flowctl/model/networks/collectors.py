@@ -121,6 +121,7 @@ class Collectors(Struct, frozen=True):
                 started |= {
                     collector.name for collector in gathers + joins + self.joins_of_lists(gathers)
                 }
+
         enclosing = [collector for collector in self.by_name.values() if collector.name in started]
         return [
             collector

@@ -49,6 +49,7 @@ def waiting_cycle(
         for other, same in named
         if name == same
     ]
+
     waits = [
         PlugSpec(source=SocketName(processor_of(source)), target=SocketName(processor_of(target)))
         for source, target in ends

@@ -63,6 +63,7 @@ def install(database: Database) -> None:
     owner, is_owner = _owner(database)
     if _installed_version(database):
         return
+
     if not is_owner:
         raise Refused(
             "only the owner of the tables can add the first account",
@@ -76,6 +77,7 @@ def install(database: Database) -> None:
             "FROM PUBLIC;"
             f' GRANT CREATE ON SCHEMA {open_schema[0]} TO "{owner}"',
         )
+
     _install(database)
 
 

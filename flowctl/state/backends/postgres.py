@@ -424,6 +424,7 @@ class PostgresDriver(Driver):
         code = getattr(error, "pgcode", None) or ""
         message = " ".join(str(error).split())
         text = f"{self.location}: {_reasons_by_host(message) or _PREAMBLE.sub('', message)}"
+
         if code in {"42P01", "42703"}:
             return DriverError(Kind.SCHEMA, StateUnavailable(text))
         if code in _AGAIN or code.startswith("53"):
@@ -432,6 +433,7 @@ class PostgresDriver(Driver):
             return DriverError(
                 Kind.FINAL, _login_error(text, is_missing=bool(_MISSING.search(text)))
             )
+
         # An error without a code comes from the client, as when the connection has broken.
         silent = not code and not isinstance(error, self._driver.ProgrammingError)
         if code in _LOST or code.startswith("08") or silent:

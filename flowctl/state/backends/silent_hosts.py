@@ -28,6 +28,7 @@ def find_silent(servers: Collection[tuple[str, int]]) -> set[tuple[str, int]]:
                 connection.setblocking(False)
                 connection.connect_ex(address)
                 pending.register(connection, selectors.EVENT_WRITE, server)
+
         if len(servers) > 1 and len(pending.get_map()) == len(servers):
             pending.select(FIRST_ANSWER)
         deadline = clock.monotonic() + TIMEOUT

@@ -196,6 +196,7 @@ class SqliteDriver(Driver):
             if level != cursor.connection.synchronous:
                 cursor.execute(f"PRAGMA synchronous={level}")
                 cursor.connection.synchronous = level
+
             timeout = time_left(DATABASE_TIMEOUT)
             self._enter(cursor.connection.gate, timeout)
             try:

@@ -27,6 +27,7 @@ def record_new(database: Database, before: list[int]) -> None:
     """Record the accounts whose roles were created since `existing_roles` returned these."""
     if not database.driver.has_accounts:
         return
+
     query = (
         "SELECT name, session_user FROM account JOIN pg_roles ON rolname = name"
         " WHERE oid <> ALL (%s::oid[]) ORDER BY name"

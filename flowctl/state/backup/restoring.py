@@ -98,8 +98,10 @@ def release(database: Database, at: datetime) -> int:
     database.execute("DELETE FROM call_owner WHERE queue = ''")
     delete(database, LeaseRow, LeaseRow.name == "backup")
     update(database, LeaseRow, [_LEADER], expires_at=0)
+
     # They count as running again with their next heartbeat.
     database.execute("UPDATE agent SET status = 'suspect' WHERE status = 'running'")
+
     # A claim contains the message of its call, which was perhaps still queued when the queues were
     # read.
     database.execute("DELETE FROM outbox WHERE message_id IN (SELECT call_id FROM call_owner)")
@@ -114,6 +116,7 @@ def release(database: Database, at: datetime) -> int:
         "DELETE FROM outbox WHERE (message_id, attempt, queue) IN"
         " (SELECT call_id, attempt, queue FROM held_call WHERE reason <> 'ended')"
     )
+
     _set_timers(database, at)
     mark_recovered(database)
     return _delete_incomplete(database)

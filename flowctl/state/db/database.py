@@ -175,6 +175,7 @@ class Database(ProcessBound):
             if outage_wait() is OutageWait.SHORT:
                 outage.wait()
             outage.check()
+
         began = self._timer.monotonic()
         limit = DATABASE_TIMEOUT if mode is Mode.READ else _SEND_WRITE_TIMEOUT
         try:
@@ -193,6 +194,7 @@ class Database(ProcessBound):
         session = self._shared
         if not session.lock.acquire(timeout=_PROBE_TIMEOUT):
             return False
+
         try:
             if self._outage is None or self._outage.has_ended:  # `close` has come first
                 return True
@@ -203,6 +205,7 @@ class Database(ProcessBound):
             return self.driver.understand(error).kind is not Kind.LOST
         finally:
             session.lock.release()
+
         self.lost_at = None
         return True
 
@@ -416,6 +419,7 @@ class Database(ProcessBound):
         """Query the state of a transaction until the database answers; None if it never does."""
         deadline = self._timer.monotonic() + time_left(DATABASE_TIMEOUT)
         session.hang_up()
+
         for _ in poll(_RETRIES, jitter=_JITTER):
             try:
                 session.connect()

@@ -174,17 +174,20 @@ def _workers(
     confirmed = {
         process: until for process, until in recorded.items() if until < now + _CLOCK_ERROR
     }
+
     for name, pid, agent_name, heartbeat_at in database.execute(_WORKERS).fetchall():
         agent = agents.get(agent_name, _Agent("", 0, "", 0))
         process = process_name(name, pid)
         if schema == PREVIOUS_SCHEMA and not agent.old_release and process not in recorded:
             continue
+
         until = confirmed.pop(process, heartbeat_at + _WORKER_SILENCE)
         if agent.old_release:
             until = max(until, agent.until)
         elif schema == PREVIOUS_SCHEMA:  # after an outage, the agent may report before the worker
             until = max(until, heartbeat_at + _AGENT_SILENCE)
         yield OldProcess("worker", name, agent.host, pid, _EARLIER, until)
+
     # The row of a worker is deleted when its host is lost, although it may still run a call.
     for process, until in sorted(confirmed.items()):
         name, _, pid = process.rpartition(":")

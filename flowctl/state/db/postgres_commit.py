@@ -210,6 +210,7 @@ def _call_procedure(cursor: Any, writes: DeferredWrites) -> bool:
         writes.inserted.get("queued_call"),
         writes.inserted.get("finished_count"),
     ]
+
     statement = _CALL
     if any(of_runs):
         statement = _CALL_IN_RUNS
@@ -218,6 +219,7 @@ def _call_procedure(cursor: Any, writes: DeferredWrites) -> bool:
     if writes.canvas:
         statement += _IN_CANVAS
         values.append(writes.canvas)
+
     cursor.execute(statement, values)
     return bool(cursor.fetchone() == (True,))
 
@@ -253,6 +255,7 @@ def _send_columns(cursor: Any, writes: DeferredWrites) -> bool:
     cursor.execute(_ARE_NEW, [_array([row[id_index] for row in calls.rows])])
     if not cursor.fetchone()[0]:
         return False
+
     statements = [_SETTINGS]
     values: list[Any] = []
     for table, group in writes.deleted.items():
@@ -263,6 +266,7 @@ def _send_columns(cursor: Any, writes: DeferredWrites) -> bool:
         select = _select(group, values)
         names = ", ".join(group.columns)
         statements.append(f"INSERT INTO {table} ({names}) {select} {_RULES.get(table, '')}")
+
     cursor.execute(";".join(statements), values)  # statements of one message are one transaction
     return True
 

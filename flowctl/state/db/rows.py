@@ -157,9 +157,11 @@ def find(
     # Danger: an empty name matches any object, so a single existing object would be found
     if not name:
         raise NotFound(kind, name)
+
     matches = load(database, struct, table, *within(table, name=name, network=network))
     if not matches:
         raise NotFound(kind, name, near=_nearest(database, table, name, network))
+
     if len(matches) > 1:
         matches = Environments(database).originals_first(
             matches, lambda match: cast("Any", match).network
@@ -285,6 +287,7 @@ def status_events(
     """Return the events that `record_status` writes."""
     now = database.clock.now()
     why = f": {reason}" if reason else ""
+
     return [
         Event(
             id=0,

@@ -217,13 +217,16 @@ def _unpaced_plugs(database: Database, network: str, sockets: Sequence[Socket]) 
     own_limits = _named_limits(sockets)
     if not (own_streams or own_limits):
         return frozenset()
+
     all_sockets = flow_queries.sockets(database, SocketRow.network == network)
     streams = {socket.name for socket in all_sockets if socket.spec.stream}
     plugs = flow_queries.plugs(database, PlugRow.network == network)
     specs = [plug.spec for plug in plugs]
+
     limits = _named_limits(all_sockets)
     users = Counter(limits.values())
     sharing = {socket for socket, limit in own_limits.items() if users[limit] > 1}
+
     relevant = [
         plug for plug in plugs if plug.spec.source in own_streams or plug.spec.target in sharing
     ]
@@ -251,6 +254,7 @@ def _running_commits(
     }
     if not versions:
         return {}
+
     fields = (
         WorkerRow.processor,
         WorkerRow.commit,

@@ -73,10 +73,12 @@ class Placement:
         self._processors = processors
         self._needs = needs
         self._sharing = sharing
+
         self._left: dict[str, Amounts] = defaultdict(Amounts)
         self._left |= {name: Amounts.from_agent(agent) for name, agent in agents.items()}
         for allocation in allocations.values():
             self._left[allocation.agent].take(allocation.needs, allocation.slots)
+
         self.created: dict[Key, tuple[Create, Desired]] = {}
         self.resized: dict[Key, int] = {}
         self.resumed: list[Key] = []
@@ -105,6 +107,7 @@ class Placement:
             return "the processor is gone"
         if key in self._allocations:
             return "the name is taken"
+
         processor = step.network, step.processor
         needs = self._needs.get(processor, NOTHING)
         allocation = Allocation(
@@ -112,6 +115,7 @@ class Placement:
         )
         if refusal := self._check_capacity(step.agent, allocation.slots, needs):
             return refusal
+
         is_paused = step.is_standby and desired is Desired.RUNNING
         self.created[key] = step, Desired.PAUSED if is_paused else desired
         self._allocations[key] = allocation

@@ -78,6 +78,7 @@ class Schedulers(Repository):
                 term=lease.term,
                 expires_at=lease.expires_at,
             )
+
         running = {scheduler.name for scheduler in by_holder.values() if scheduler.is_running}
         listed = [
             scheduler

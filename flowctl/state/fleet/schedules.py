@@ -189,14 +189,17 @@ class Schedules(Repository):
         locked = load_schedules(
             self.database, is_read, order=(Row.id,), with_payload=False, locked=True
         )
+
         present = {stored.id: stored for stored in locked}
         valid = [step for step in steps if _is_unchanged(step.stored, present.get(step.stored.id))]
+
         by_position = defaultdict[tuple[datetime, datetime | None, bool], list[str]](list)
         for step in valid:
             by_position[step.handled_until, step.check_at, step.is_held].append(step.stored.id)
         for (handled_until, check_at, is_held), ids in by_position.items():
             position = {"handled_until": handled_until, "check_at": check_at, "is_held": is_held}
             update(self.database, Row, [among(self.database, Row.id, ids)], **position)
+
         fires = [fired for step in valid for fired in step.fires]
         written = Scheduling(self.database).fire(fires, term=None)
         # A message written by an earlier leader may be in transit: only the outbox knows.

@@ -273,11 +273,13 @@ class Scheduling(Repository):
             later.socket == FireRow.socket, later.due_at > FireRow.due_at
         )
         deleted = delete(self.database, FireRow, *is_old, FireRow.call_id == "", fn.EXISTS(newer))
+
         is_removed = FireRow.socket.not_in(SocketRow.select(SocketRow.queue))
         last_used = fn.COALESCE(FireRow.sent_at, FireRow.waiting_since, FireRow.due_at)
         deleted += delete(
             self.database, FireRow, _IS_DECLARED, is_removed, last_used < micros(before)
         )
+
         ran = FireRow.select(FireRow.socket).where(_IS_DECLARED, FireRow.call_id != "")
         crowded = ran.group_by(FireRow.socket).having(fn.COUNT(SQL("*")) > KEPT_RUNS)
         for (socket,) in self.database.rows(crowded):

@@ -184,6 +184,7 @@ def _update_processor(database: Database, network: str, change: Change) -> None:
         values["generation"] = ProcessorRow.generation + 1
     if change.edited or not _SCALING.issuperset(change.fields):
         values["network_version"] = new_version(database, network, spec)
+
     update(
         database,
         ProcessorRow,
@@ -191,6 +192,7 @@ def _update_processor(database: Database, network: str, change: Change) -> None:
         **values,
         **write_stamp(database),
     )
+
     if "enabled" in change.fields:
         desired = Desired.RUNNING if spec.enabled else Desired.STOPPED
         request_processor(database, network, spec.name, desired)
@@ -203,6 +205,7 @@ def request_processor(database: Database, network: str, name: str, desired: Desi
     """
     for copy in _copies_with_same_status(database, network, name):
         request_processor(database, network, copy, desired)
+
     update(
         database,
         ProcessorRow,
@@ -210,6 +213,7 @@ def request_processor(database: Database, network: str, name: str, desired: Desi
         requested_status=desired,
         **write_stamp(database),
     )
+
     deployments = exactly(DeploymentRow, network=network, processor=name)
     if desired is Desired.REMOVED:
         retire(database, *deployments)
@@ -239,9 +243,11 @@ def _copies_with_same_status(database: Database, network: str, user: str) -> lis
     users = select(database, fields[1:], *exactly(ProcessorRow, network=network, name=user))
     if not users:
         return []
+
     user_spec, user_status = users[0]
     if not user_spec.network:
         return []
+
     # The text also occurs in other keys, such as labels.
     is_likely = ProcessorRow.spec.cast("TEXT").contains(f'"user":"{user}"')
     return [
@@ -330,6 +336,7 @@ def deployment_row(
     rows = select(database, [ProcessorRow.requested_status], *owner)
     if not rows:
         raise Conflict(f'processor "{spec.processor}" was deleted')
+
     return identity(database) | {
         "network": network,
         "name": spec.name,

@@ -106,6 +106,7 @@ def protect_approvals(database: Database, changes: Changes) -> None:
             prefix = processor_queue_prefix(changes.network, change.name)
             sockets = SocketRow.select(SocketRow.queue).where(SocketRow.queue.startswith(prefix))
             where = row.socket.in_(sockets), row.reason.in_(UNTIL_DECIDED)
+
             if held := count(database, row, *where):
                 is_approval = before is ProcessorType.APPROVAL
                 raise Refused(
@@ -139,6 +140,7 @@ def _follow_targets(database: Database, changes: Changes) -> None:
             continue
         if before.target == after.target:
             continue
+
         old, new = (queue_of(changes.network, SocketName(spec.target)) for spec in (before, after))
         values, counts = (
             [table.socket == old, _begins(table.key, f"{change.name}:")]
@@ -147,6 +149,7 @@ def _follow_targets(database: Database, changes: Changes) -> None:
         holds_value = CallRow.id.in_(SlotRow.select(SlotRow.call_id).where(*values))
         update(database, CallRow, [holds_value], socket=after.target)
         update(database, SlotRow, values, socket=new)
+
         # After an earlier move, a worker that did not know of it yet may have counted there.
         is_moved = GatheringRow.key.in_(GatheringRow.select(GatheringRow.key).where(*counts))
         delete(database, GatheringRow, GatheringRow.socket == new, is_moved)
@@ -184,6 +187,7 @@ def _follow_arguments(database: Database, changes: Changes) -> None:
     """
     if not (pairs := with_new_argument(changes)):
         return
+
     changed = {change.name for change in changes.of("plug")}
     plugs = flow_queries.plugs(database, PlugRow.network == changes.network)
     filled = {(plug.spec.target, plug.spec.argument) for plug in plugs if plug.name not in changed}
@@ -193,6 +197,7 @@ def _follow_arguments(database: Database, changes: Changes) -> None:
             names[queue_of(changes.network, SocketName(old.target))].append(
                 (old.argument, new.argument)
             )
+
     by_plug = fn.EXISTS(
         CallRow.select(SQL("1")).where(CallRow.id == SlotRow.call_id, CallRow.plug != "")
     )

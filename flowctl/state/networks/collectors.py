@@ -19,10 +19,12 @@ def read_collectors(database: Database, network: str) -> Collectors:
     """Return the collectors of a network."""
     if not _may_have_collectors(database, network):
         return NO_COLLECTORS
+
     plugs = flow_queries.plugs(database, PlugRow.network == network)
     fields = (SocketRow.name, SocketRow.id, SocketRow.spec)
     rows = select(database, fields, SocketRow.network == network)
     sockets = {name: (id_, spec) for name, id_, spec in rows}
+
     started = [processor_of(name) for name in sockets if has_short_name(name, START)]
     where = ProcessorRow.network == network, ProcessorRow.name.in_(started)
     specs = select(database, [ProcessorRow.spec], *where) if started else []

@@ -328,6 +328,7 @@ class Flows(Repository):
         present = self._present(network, processor, receipt)
         network = present.network
         processor = present.name
+
         if not may_request(present.requested_status, desired):
             raise Refused(
                 f'cannot change processor "{processor}" from {present.requested_status} to '
@@ -335,9 +336,11 @@ class Flows(Repository):
             )
         if present.requested_status is desired:
             return present
+
         apply_changes.request_processor(self.database, network, processor, desired)
         bump_revision(self.database, network)
         record(self.database, "processor", processor, "requested", desired, network)
+
         if desired is Desired.REMOVED and removal.remove_if_idle(self.database, network, processor):
             return present
         return self._with_spec(present, present.spec)
@@ -366,12 +369,15 @@ class Flows(Repository):
         processor = present.name
         if spec.name != processor:
             raise Refused(f'processor "{processor}" cannot be renamed')
+
         old = NetworkSpec(name=network, processors=(present.spec,))
         changes = diff.diff(old, NetworkSpec(name=network, processors=(spec,)))
         if changes.is_empty:
             return present
+
         self._check_plugs(network, changes)
         self._protect_rollout(changes)
+
         moved_sockets.carry_out_all(self.database, changes)
         network_links.check_links(self.database, changes)
         bump_revision(self.database, network)
@@ -437,6 +443,7 @@ class Flows(Repository):
         where = exactly(ProcessorRow, network=network, name=processor)
         if not load(self.database, Processor, ProcessorRow, *where):
             return
+
         inside = exactly(TaskRow, network=network, processor=processor)
         known = load(self.database, Task, TaskRow, *inside)
         codes = {task.name: task.code for task in known}
@@ -446,6 +453,7 @@ class Flows(Repository):
             )
             for task in tasks
         }
+
         if {task.name: task for task in known} != new_tasks:
             delete(self.database, TaskRow, *inside)
             rows = [structs.asdict(task) | {"network": network} for task in new_tasks.values()]

@@ -323,6 +323,7 @@ class Journal(Repository):
         if 0 < len(names) < READ_ALL_FROM:
             inside.append(ProcessorRow.name.in_(list(names)))
             replaced.append(TaskRow.processor.in_(list(names)))
+
         processors = load(self.database, Processor, ProcessorRow, *inside)
         return DesiredState(
             spec=NetworkSpec(name=network),

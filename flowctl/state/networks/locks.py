@@ -148,6 +148,7 @@ def _processors(changed: Difference) -> set[str]:
         return {changed.name.removeprefix("processor/")}
     if changed.kind not in {"plug", "deployment"}:
         return set()
+
     processors: set[str] = set()
     for value in (changed.before, changed.after):
         spec: dict[str, Any] = msgspec.to_builtins(value) or {}

@@ -109,6 +109,7 @@ def _identify(database: Database, network: str, added: set[str], as_of: datetime
     row = SocketIdentityRow
     new = []
     fields = [SocketRow.name, SocketRow.id, SocketRow.key_scope, SocketRow.created_at]
+
     for name, id_, scope, created_at in select(database, fields, SocketRow.network == network):
         if name not in added:
             continue
@@ -121,6 +122,7 @@ def _identify(database: Database, network: str, added: set[str], as_of: datetime
         else:
             delete(database, FireRow, FireRow.socket == named_queue(network, name))
             new.append({"id": id_, "network": network, "key_scope": scope, "at": created_at})
+
     insert_many(database, row, new)
 
 

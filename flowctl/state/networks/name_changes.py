@@ -96,6 +96,7 @@ def rename(database: Database, old: QueueName, new: QueueName, *, merges: bool =
         _follow_network(database, former_network, network)
     else:
         _follow_socket(database, network, socket_of(old), socket_of(new))
+
     _write(database, network, old, new, keeps_keys=True)
     if not merges:
         forget_former_values(database, new)
@@ -103,6 +104,7 @@ def rename(database: Database, old: QueueName, new: QueueName, *, merges: bool =
         delete(database, FireRow, is_covered(FireRow.socket, new))
         for table in (ScheduleRow, FireRow):
             rename_in(database, table.socket, old, new)
+
     _rename_waiting(database, old, new, is_network=network != former_network)
     if is_prefix(old):
         record(database, "queue", old, _RENAMING, new, network)
@@ -177,6 +179,7 @@ def _refuse_in_use(database: Database, name: QueueName, present: str) -> None:
     is_running = CallRow.status.in_([CallStatus.RECEIVED, CallStatus.RUNNING]), SQL(IS_UNFINISHED)
     running = select(database, [CallRow.id], _in_span(Span(name)), *is_running, limit=1)
     renamed = f"{name.removesuffix('.')} is the former name of {present.removesuffix('.')}"
+
     if running:
         raise Refused(
             f"{renamed}, whose call {running[0][0]} still runs under it",
@@ -328,6 +331,7 @@ def calls_under_all_names(database: Database, network: str, processor: str, sock
     name_history = history(database)
     if not name_history.renamings:
         return None
+
     inner = socket or (socket_prefix(processor) if processor else "")
     networks = [network] if network else [name for (name,) in select(database, [NetworkRow.name])]
     names = [named_queue(name, inner) for name in networks]
@@ -336,10 +340,12 @@ def calls_under_all_names(database: Database, network: str, processor: str, sock
     spans = [span for span in spans if span.name in names or _has_calls(database, span)]
     if spans == [Span(name) for name in names]:
         return None
+
     conditions = [_in_span(span) for span in spans]
     if not network:  # deleted networks, and former names of networks
         is_named = CallRow.socket == socket if socket else CallRow.processor == processor
         conditions.append(is_named & CallRow.network.not_in(networks))
+
     either = reduce(or_, conditions, Value(1) == 0)
     is_consistent = not (socket and processor) or socket.startswith(socket_prefix(processor))
     return either if is_consistent else None

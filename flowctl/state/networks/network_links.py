@@ -206,9 +206,11 @@ def _check_plug(spec: PlugSpec, owner: ProcessorSpec | None) -> None:
         if owner
         else None
     )
+
     if owner is None or socket is None:
         remedy = f"apply network {network} first, or remove this plug"
         raise NotFound("socket", address, remedy=remedy)
+
     if leaves_network(spec):
         _check_target(address, owner, socket)
     else:

@@ -108,6 +108,7 @@ class ProjectFiles(Repository):
             select(self.database, [RolloutRow.deferred], *in_progress),
             select(self.database, [LibraryRow.recipe]),
         )
+
         level = set(_SNAPSHOT.findall(encode(users))) & stored
         folders = set[str]()
         files = set[str]()

@@ -128,6 +128,7 @@ def remove_if_idle(database: Database, network: str, processor: str) -> bool:
     deployments = exactly(DeploymentRow, network=network, processor=processor)
     if count(database, DeploymentRow, *deployments):
         return False
+
     inside = exactly(SocketRow, network=network, processor=processor)
     names = [name for (name,) in select(database, [SocketRow.name], *inside)]
     where = exactly(ProcessorRow, network=network, name=processor)
@@ -135,6 +136,7 @@ def remove_if_idle(database: Database, network: str, processor: str) -> bool:
     keep_hidden(database, *inside)
     if not delete(database, ProcessorRow, *where):
         return False
+
     for name in names:
         end_waits(database, named_queue(network, name))
     remove_lock(database, network, processor)

@@ -40,14 +40,17 @@ def save_schedule(database: Database, new: StoredSchedule, *, keeps_pause: bool)
     is_same = Row.socket == new.socket, Row.key == new.key
     while not (present := load_schedules(database, *is_same, with_payload=False, locked=True)):
         insert_schedule(database, new)  # another program may insert or delete it at the same time
+
     old = present[0]
     new = replace(new, id=old.id)
     if keeps_pause:
         new = replace(new, schedule=replace(new.schedule, paused=old.schedule.paused))
+
     if new.schedule.has_times_of(old.schedule):
         new = replace(old, schedule=new.schedule, tags=new.tags)
         update(database, Row, is_same, **definition_of(new))
         return new
+
     new = replace(new, handled_until=max(new.handled_until, old.handled_until))
     if new.schedule.paused:  # the scheduler drops the due times that wait
         new = replace(new, check_at=new.timed_at)

@@ -87,20 +87,24 @@ class Secrets(Repository):
         bump_revision(self.database)  # before the read, so that nobody sets a value in between
         known = self.list_secrets()
         changed = [new for old in known if (new := encrypt_again(old)).key_id != old.key_id]
+
         for secret in changed:
             where = exactly(SecretRow, network=secret.network, name=secret.name)
             values = {"key_id": secret.key_id, "encrypted": secret.encrypted}
             update(self.database, SecretRow, where, **values)
+
         fields = (ValueStoreRow.url, ValueStoreRow.credentials)
         for url, old in select(self.database, fields, ValueStoreRow.credentials.is_null(False)):
             where = exactly(ValueStoreRow, url=url)
             update(self.database, ValueStoreRow, where, credentials=encrypt_again(old))
+
         for channel in load(self.database, StoredChannel, AlertChannelRow):
             if (secret := encrypt_again(channel.secret)).key_id != channel.key_id:
                 where = exactly(AlertChannelRow, name=channel.name)
                 values = {"key_id": secret.key_id, "encrypted": secret.encrypted}
                 update(self.database, AlertChannelRow, where, **values)
                 changed.append(secret)
+
         return changed
 
     @writing

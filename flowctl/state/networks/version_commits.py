@@ -60,11 +60,13 @@ def _of_reversal(database: Database, entry: Entry) -> Checkout | None:
     fields = JournalRow.id, JournalRow.action, JournalRow.checkout
     rows = select(database, fields, *where, order=(JournalRow.id,))
     checkouts: dict[int, Checkout | None] = {id_: checkout for id_, _, checkout in rows}
+
     present = checkouts[max(checkouts)] if checkouts else None
     before = next((checkout for id_, checkout in checkouts.items() if id_ < entry.undoes), None)
     after = checkouts.get(entry.undoes)
     if before == after:  # as for `scale`
         return present
+
     start, end = (after, before) if entry.action == "undo" else (before, after)
     same_files = {start and start.commit}
     for (_, _, former), (_, action, later) in pairwise(rows):

@@ -102,6 +102,7 @@ class Events(Repository):
         )
         if not earliest:
             return []
+
         # By their IDs, whose partial index omits the event of each commit.
         where = [
             EventRow.id >= min(earliest)[0],
@@ -110,6 +111,7 @@ class Events(Repository):
         ]
         where += [SQL("at + 0") >= micros(since), EventRow.note.contains(f'"{processor}.')]
         where += within(EventRow, action="data", network=network)
+
         query = EventRow.select(EventRow.at, EventRow.note).where(*where)
         latest = self.database.rows(query.order_by(EventRow.id.desc()).limit(limit))
         return latest[::-1]
@@ -204,6 +206,7 @@ class Events(Repository):
             is_listed = SQL("kind <> 'batch'")  # the condition of `event_listed_order`
             is_chosen = EventRow.object.concat("").in_(sorted(commits_of))
             where.append(is_listed | is_chosen if commits_of else is_listed)
+
         names = Event.__struct_fields__
         query = EventRow.select(SQL(writer), *[getattr(EventRow, name) for name in names])
         order = _order(self.database)
@@ -211,6 +214,7 @@ class Events(Repository):
         rows = self.database.rows(query.where(*where).order_by(*way).limit(limit))
         if newest:
             rows = rows[::-1]
+
         events = [(by, Event(**dict(zip(names, row, strict=True)))) for by, *row in rows]
         return [(Mark(int(by), event.id), event) for by, event in events]
 

@@ -174,10 +174,12 @@ def _runs_with_dead_letters(letters: DeadLetterSockets, network: str, period: Pe
     """
     failed = CallRow.alias("failed")
     socket = failed.network.concat(".").concat(failed.socket)
+
     gathered = EventRow.select(EventRow.run_id).where(SQL("kind <> 'call'"), _is_of_gather())
     needs_state = failed.run_id.in_(gathered)
     for table in (FiringRow, StreamValueRow, CanvasFailureRow):
         needs_state |= fn.EXISTS(table.select(SQL("1")).where(table.call_id == failed.id))
+
     # A failure that went over an error plug has outputs instead of a dead letter, unless it has
     # expired.
     may_have_letter = (failed.outputs == 0) | failed.error.startswith("expired:")

@@ -121,6 +121,7 @@ class Tags(Repository):
         database = self.database
         other_networks = {name for (name,) in select(database, [NetworkRow.name])} - {network}
         fields = [RunTagRow.network, RunTagRow.name, *_readable_value_columns(database)]
+
         rows: list[TagRow] = []
         for source_run, new_runs in inherited.items():
             columns_by_tag = defaultdict[Tag, set[tuple[str, str, str, str]]](set)
@@ -130,9 +131,11 @@ class Tags(Repository):
                 tag_network = source_network if source_network in other_networks else network
                 columns = (name, value, input_value, tag_network)
                 columns_by_tag[Tag(name, value + input_value)].add(columns)
+
             for new_run, receivers in new_runs.items():
                 for tag, receiver in receivers.items():
                     rows += [(new_run, *stored, socket, receiver) for stored in columns_by_tag[tag]]
+
         _insert(database, rows, database.clock.now())
 
     @reading
@@ -338,6 +341,7 @@ class _Search:
         history = name_changes.history(self._database)
         spans = history.spans(queue_prefix(network))
         network_names = [network, *(name_in_prefix(span.name) for span in spans)]
+
         matches = self.all_matches_if_few() if other_terms or network else None
         if matches is None:
             where = [self.run_condition(term, RunTagRow.run_id) for term in other_terms]
@@ -348,8 +352,10 @@ class _Search:
             matches = self._tag_matches_of_newest_runs(first_term, limit, *where)
             if not other_terms:
                 matches += self._key_matches[first_term]
+
         if network:
             matches = [match for match in matches if _is_in_network(history, match, network)]
+
         # The match of a key comes later, and so replaces that of a tag.
         by_run = {match.run_id: match for match in matches}
         return sorted(by_run.values(), key=attrgetter("at", "run_id"), reverse=True)[:limit]

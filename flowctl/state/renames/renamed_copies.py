@@ -62,6 +62,7 @@ def rename_network(database: Database, old: str, new: str) -> None:
     """
     networks = set()
     mentions = _SPEC.contains(f'"network":"{old}"')
+
     for user, name, spec in select(database.unlimited, _FIELDS, mentions):
         if spec.network == old:
             changed = replace(spec, network=new)
@@ -70,9 +71,11 @@ def rename_network(database: Database, old: str, new: str) -> None:
             changed = replace(spec, original=replace(spec.original, network=new))
         else:
             continue
+
         _refuse_hidden(database, user, old)
         _write(database, user, name, changed)
         networks.add(user)
+
     for user in sorted(networks):
         bump_revision(database, user)
 

@@ -320,6 +320,7 @@ class Renaming(Repository):
         # An undo may have returned one of these names since the caller has read them.
         present = {name for (name,) in select(self.database, [SocketRow.queue])}
         sockets = [name for name in sockets if name not in present]
+
         values = [
             value
             for chunk in chunks(sockets)
@@ -329,6 +330,7 @@ class Renaming(Repository):
         ]
         if not values:
             return 0
+
         take(self.database, [call for call, _ in values])
         for chunk in chunks(sockets):
             delete(self.database, GatheringRow, GatheringRow.socket.in_(chunk))

@@ -147,6 +147,7 @@ class SentMessages(Repository):
             )
         )
         is_alive = "EXISTS (SELECT 1 FROM worker WHERE name = call.worker)"
+
         rows = self.database.execute(
             f"SELECT id FROM call WHERE status = '{CallStatus.RUNNING}' AND at < {mark}"
             f" AND {IS_UNFINISHED} AND {is_alive} AND {missing}",

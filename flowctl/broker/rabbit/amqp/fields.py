@@ -36,6 +36,7 @@ def read_properties(data: bytes, at: int, end: int, flags: int) -> dict[str, Any
     """Decode the properties between two offsets; `UNREADABLE` if that fails."""
     if flags & _UNKNOWN:
         return UNREADABLE
+
     properties: dict[str, Any] = {}
     try:
         for name, read in _plan(flags):

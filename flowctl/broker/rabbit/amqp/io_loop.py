@@ -153,8 +153,10 @@ class IOLoop:
                 events = awaited  # the next read or write raises the error
             if handler is not None and events & awaited:
                 handler(number, events & awaited)
+
         for _ in range(len(self._callbacks)):
             self._callbacks.popleft()()
+
         now = self._clock.monotonic()
         while self._next_timer() <= now:
             timer = heappop(self._timers)[2]

@@ -86,6 +86,7 @@ class RabbitAccounts:
         user = self._request("GET", "users", name)
         if user is None:
             return None
+
         if _MARK not in _tags(user):
             raise Conflict(
                 f"RabbitMQ already has a user {name} that flowctl did not create",
@@ -98,6 +99,7 @@ class RabbitAccounts:
                 "if that installation is no longer in use: "
                 f"rabbitmqctl clear_permissions -p {other} {name}",
             )
+
         return SavedUser(user, self._request("GET", "permissions", self._vhost, name))
 
     def other_installation(self, name: str) -> str:
