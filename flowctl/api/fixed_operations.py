@@ -238,6 +238,7 @@ def _of_objects() -> dict[str, Schema]:
     listed_kinds = [names[0] for name, names in KINDS.items() if name != "run"]
     listed_kind = _path("kind", "Kind of objects", {"type": "string", "enum": listed_kinds})
     statuses = {"type": "string", "enum": [str(status) for status in CallStatus]}
+
     return {
         "/v1/queues/{name}/messages": {
             "parameters": [name],

@@ -156,6 +156,7 @@ class Channel(channel.Channel):
                 client.release.note_progress(error)
             if not is_task or isinstance(client.release, GroupSender):
                 raise_outage(error)
+
             # A pool gives a connection a new `release` for each send.
             release, earlier = vars(client).get("flowctl_outage", (None, None))
             if release == client.release and earlier.unconfirmed:
@@ -170,26 +171,32 @@ class Channel(channel.Channel):
         entry = message.value[CELERY]
         socket = CLUSTER.socket(app, message.queue, message.task)
         delay = message.delay()
+
         if ("chord" in entry or "chain" in entry) and isinstance(app.backend, RecordBackend):
             _check_chord(app, message, socket.network)
+
         payload = Payload(_encode(message.value).encode(), ARGUMENTS)
         (payload,) = calls.sendable(control, socket.network, [payload], socket.name)
         root = entry.get("root_id")
         task_id = message.task_id
         client = self.connection.client
+
         options = SendOptions(priority=message.priority, run_id=call_id_of(root) if root else "")
         call_id = unused_call_id(task_id)
         call_message = Message.first(
             call_id or CallId(""), payload, options, sent_at=control.clock.now()
         )
+
         if "group" in entry and (sender := GroupSender.of(client, app)):
             sender.add(Send(socket, call_message, delay, task_id))
             return
+
         first = vars(client).pop("flowctl_unconfirmed", None)
         if first and first.body == call_message.body:  # it may have arrived, and must count once
             call_message = structs.replace(first, again=True, resent=not first.keyed)
         elif not call_id:
             (call_message,) = with_unique_call_ids(control, socket, [call_message], [task_id])
+
         try:
             publish(control, socket, [call_message], delay=delay)
         except Unavailable:

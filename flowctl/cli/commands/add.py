@@ -121,6 +121,7 @@ def processor(
             name, type_, module or "", path=path, git=git, ref=ref, code=code, command=command
         ),
     )
+
     spec = with_given(spec, given, is_new=True)
     sockets = sorted(map(_socket, socket or []), key=lambda socket_spec: socket_spec.name)
     spec = replace(
@@ -128,6 +129,7 @@ def processor(
         sockets=tuple(sockets),
         canvas=canvas_of(spec, given),
     )
+
     with session.control() as control:
         network = the_network(control)
         _apply(session, control, network, network_edits.with_processor(spec), "processor", name)
@@ -291,6 +293,7 @@ def deployment(
 ) -> None:
     """Pin part of the concurrency of a processor to an agent."""
     session = session_of(ctx)
+
     with session.control() as control:
         record = processors.find(control, name)
         host = fleet.agent(control, agent)
@@ -298,6 +301,7 @@ def deployment(
         spec = DeploymentSpec(
             name=deployment_name, processor=record.name, agent=agent, concurrency=concurrency
         )
+
         _apply(
             session,
             control,
@@ -306,6 +310,7 @@ def deployment(
             "deployment",
             deployment_name,
         )
+
         if host.status in GONE:
             print_message(session.flags, f"not running yet: {fleet.describe_effect(host)}")
 

@@ -137,18 +137,22 @@ def call(
     timeout_seconds = seconds(timeout)
     if is_timed and (each or is_async or canvases.parse_canvas(socket)):
         raise InvalidInput("--timing needs one task and one call to wait for")
+
     options = SendOptions(key=key, restart_failed=restart_failed)
     options = options.with_urgency(priority, expires).with_tags(tag)
+
     if each:
         if arg:
             raise InvalidInput("--each cannot be combined with --arg")
         form = form_of(text, raw)
+
         if is_async:
             warn_ignored(session.flags, {"--timeout": timeout_seconds}, "with --each --async")
             _send_each(session, socket, data, options, form)
         else:
             _call_each(session, socket, data, options, form=form, timeout_seconds=timeout_seconds)
         return
+
     payloads = read_payloads(data, form=form_of(text, raw), arguments=arg or [])
     if canvas := canvases.parse_canvas(socket):
         _call_canvas(session, canvas, payloads, options, timeout_seconds, is_async=is_async)
@@ -179,19 +183,23 @@ def _call_socket(
         (chosen,) = balancing.balance(control, target.sockets, 1)
         ids = target.ids(control, options, range(len(payloads)))
         _warn_if_incomplete(session, control, chosen, payloads)
+
         if is_async:
             ids = calls.send(control, chosen, payloads, options, ids=ids)
             _show_ids(session, [(call_id, chosen) for call_id in ids])
             _explain_ids(session, payloads)
             return
+
         will_wait = calls.is_recorded(control, chosen)
         times = timing.begin(control) if is_timed else None
         pending = Requester(control).send(
             chosen, payloads, options, ids=ids, times=times, will_wait=will_wait
         )
+
         if streams.is_stream(chosen):
             _print_stream(session, control, pending, timeout_seconds)
             return
+
         answer = _await(session, control, pending, timeout_seconds)
         with timing.show_times(control, times):
             _print_answer(session, control, answer)
@@ -309,6 +317,7 @@ def _print_stream(
     reader = streams.StreamReader(control, pending)
     rows = []
     on_change: Callable[[str], None] | None = _progress(session, control, pending, stall)
+
     try:
         while page := reader.next_page(timeout_seconds or None, on_change):
             on_change = None  # no reports of progress between the values
@@ -324,6 +333,7 @@ def _print_stream(
     finally:
         if rows:
             show_rows(rows, session.flags)
+
     assert pending.answer is not None
     is_stream = reader.position > 0 or stall is None
     if not (is_stream and piping.is_void(pending.answer)):
@@ -373,15 +383,18 @@ def send(
     session = session_of(ctx)
     form = form_of(text, raw)
     canvas = canvases.parse_canvas(socket)
+
     warn_ignored(session.flags, {"--each": each and arg}, "with --arg")
     is_streamed = each and not arg
     payloads = [] if is_streamed else read_payloads(data, form=form, arguments=arg or [])
+
     if canvas:
         _refuse_arguments(payloads)
     if canvas and (delay or broadcast):
         raise InvalidInput("a composition cannot be combined with --delay or --broadcast")
     if broadcast and key:
         raise InvalidInput("a broadcast takes no --key", remedy="send to each task")
+
     with session.control_for_send() as control, item_writer("sent", session.flags) as show:
         options = SendOptions(
             key=key,
@@ -391,13 +404,16 @@ def send(
         )
         options = options.with_urgency(priority, expires).with_tags(tag)
         sender = Sender(control, socket, canvas, show, options, broadcast)
+
         if arg:
             target = piping.target_of(control, socket)
             _warn_if_incomplete(session, control, target.sockets[0], payloads)
+
         if is_streamed:
             send_lines(sender, data, form)
         else:
             sender.send(payloads)
+
     _explain_ids(session, payloads)
 
 

@@ -168,9 +168,11 @@ def _report(
         message = describe_cancellation(requested)
         show_done(session.flags, "run", requested.run_id, message, builtin(requested))
         return
+
     ended = cancellations.outcome(control, requested, silent)
     if not (ended.call or ended.may_have_run or ended.unconfirmed):
         _warn_if_unknown(session, control, "call", ended.id)
+
     record = builtin(ended.call) if ended.call else {}
     document = {
         **record,

@@ -103,6 +103,7 @@ def _run_daemons(
     # First cancel earlier requests to stop these agents, which the database still has.
     local_daemons.recall(control, request, detached=detach)
     members = local_daemons.start(session.settings, request, detached=detach)
+
     try:
         present = local_daemons.alive(session.settings.paths)
         local_daemons.await_ready(control, present)
@@ -114,6 +115,7 @@ def _run_daemons(
         if members:
             _stop(session, members)
         raise
+
     if not detach:
         _stop(session, members)
 
@@ -240,10 +242,12 @@ def down(ctx: typer.Context, force: Interrupt = False) -> None:
     session = session_of(ctx)
     paths = session.settings.paths
     local_daemons.check_same_cluster(session.settings)
+
     members = local_daemons.alive(paths)
     running = [member.name for member in members]
     if workers := orphaned_workers.find(paths):
         running.append(f"{plural(len(workers), 'worker')} without an agent")
+
     if not running:
         if _has_crashed(paths):
             _record_stop(session)
@@ -251,11 +255,13 @@ def down(ctx: typer.Context, force: Interrupt = False) -> None:
             local_daemons.record_file(paths).unlink()
         print_message(session.flags, "no daemons are running")
         return
+
     try:
         killed = _stop_processes(session, members, force=force, remedy="run: flowctl down --force")
     except KeyboardInterrupt:
         print_message(session.flags, "not all processes have stopped; run flowctl down again")
         raise
+
     print_message(session.flags, f"stopped {', '.join(running)}")
     if killed:
         print_message(

@@ -36,6 +36,7 @@ def ls(ctx: typer.Context) -> None:
     note_handled("--context")
     known_contexts = contexts.list_contexts(session.own_settings)
     current = session.own_settings.context
+
     rows = tuple(
         (
             "*" if context.name == current else "",
@@ -47,6 +48,7 @@ def ls(ctx: typer.Context) -> None:
         )
         for context in known_contexts
     )
+
     columns = (
         Column("", key="current"),
         Column("NAME", key="name"),
@@ -59,6 +61,7 @@ def ls(ctx: typer.Context) -> None:
         contexts.document(context) | {"current": context.name == current}
         for context in known_contexts
     )
+
     table = Table(
         "contexts", columns, rows, items, tuple(context.name for context in known_contexts)
     )
@@ -159,6 +162,7 @@ def add(
     session = session_of(ctx)
     if state == broker == "-":
         raise InvalidInput("only one URL can be read from stdin", remedy="use @FILE for the other")
+
     context = Context(
         name=name,
         home=_absolute(home),
@@ -170,6 +174,7 @@ def add(
         theme=theme,
         ssh=ssh,
     )
+
     contexts.add(session.own_settings, context, replace=replace)
     show_done(session.flags, "context", name, f"context {name}: {contexts.place(context)}", {})
     print_message(

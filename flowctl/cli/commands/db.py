@@ -154,6 +154,7 @@ def load(
     if file == "-" and sys.stdin.isatty():
         raise InvalidInput("nothing was piped in", remedy="name a file, or pipe a dump")
     name = texts.STDIN if file == "-" else file
+
     with (
         _open_unchecked(session) as control,
         _input(file) as stream,
@@ -161,6 +162,7 @@ def load(
     ):
         rows = database.load_dump(control, lines, name)
         missing = missing_credentials.warnings(control)
+
     message = (
         f"{sum(rows.values()):,} rows loaded: "
         f"{plural(rows['network'], 'network')}, {plural(rows['call'], 'call')}"

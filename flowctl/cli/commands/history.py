@@ -112,6 +112,7 @@ def _show_entries(session: Session, control: Control, entries: list[Entry], done
             place = f" in {entry.network}" if is_copy else ""
             sentence = f"change {entry.id} {done}{place}: {entry.action}, {effect}"
             print_message(session.flags, sentence)
+
         for entry in entries:
             for difference in entry.differences:
                 if difference.kind == "serving":  # the desired status of an agent

@@ -45,6 +45,7 @@ def import_(
     is_file = bool(output) and output not in set(OutputFormat)
     converted = recipe_reading.convert(file, stdin=read_stdin() if file == "-" else b"")
     source = "stdin" if file == "-" else file
+
     if is_file:
         if file != "-" and Path(output).exists() and Path(output).samefile(file):
             raise InvalidInput(f"{output} is the description itself", remedy="name another file")
@@ -57,6 +58,7 @@ def import_(
         is_other = output in (OutputFormat.NAME, OutputFormat.CSV, OutputFormat.WIDE)
         warn_ignored(flags, {f"-o {output}": is_other}, "on a recipe")
         emit(converted.text)
+
     for remark in converted.remarks:
         print_message(flags, f"{source}:{remark}")
     if is_file:

@@ -33,9 +33,11 @@ def init(
     flags = session_of(ctx).flags
     root = Path(directory).resolve()
     project = projects.init(root)
+
     emit("".join(f"created {os.path.relpath(file)}\n" for file in project.files))
     if not project.files:
         print_message(flags, f"nothing to add: the project has {project.app.place}")
+
     source = " -o pythonpath=src" if project.app.folder == root / "src" else ""
     steps: dict[str, str] = {}
     if root != Path.cwd():
@@ -46,6 +48,7 @@ def init(
         steps["pip install pytest"] = ""
     steps[f"python -m pytest{source}"] = "run the tests"
     steps["flowctl dev"] = "run the tasks, and apply each saved change"
+
     width = max(map(len, steps))
     lines = [f"  {step:<{width}}  # {why}" if why else f"  {step}" for step, why in steps.items()]
     print_message(flags, "\n".join(["next:", *lines]))

@@ -261,6 +261,7 @@ def _act(
             if verb in _PAUSING and (socket := _socket_address(control, verb, _bare(name))):
                 sockets.append(_request_socket(session, control, verb, socket))
                 return
+
             run = partial(operation.run, control, _bare(name), amounts.get(name, ""))
             processor: Processor = (
                 running_calls.run_and_interrupt(control, "processor", _bare(name), run)
@@ -268,10 +269,12 @@ def _act(
                 else run()
             )
             changed.append(processor)
+
             now = health.check_progress(control, processor.network, processor.name).sentence
             sentence = f"processor {done(processor, now)}"
             (shown,) = locks.with_locks(control, [processor])
             show_done(session.flags, "processor", processor.name, sentence, builtin(shown))
+
             if awaited := running_calls.describe_awaited(
                 control, verb, "processor", _bare(name), force=force
             ):
@@ -357,8 +360,10 @@ def _socket_address(control: Control, verb: str, word: str) -> str:
         and head not in [record.name for record in networks.list_networks(control)]
     ):
         return rest
+
     if task := sockets.as_task(control, word):
         return task.address
+
     try:
         (sockets.find if has_socket(word) else processors.find)(control, word)
     except NotFound as error:
@@ -370,6 +375,7 @@ def _socket_address(control: Control, verb: str, word: str) -> str:
         ]:
             remedy = f"for the task: flowctl {verb} {' '.join(meant)}"
             raise NotFound(error.kind, name, remedy=remedy) from error
+
     return word if has_socket(word) else ""
 
 

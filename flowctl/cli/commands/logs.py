@@ -94,6 +94,7 @@ def logs(
         raise InvalidInput("give --follow or --until, not both")
     if not grep:
         warn_ignored(session.flags, {"--around": around, "--context": context}, "without --grep")
+
     with session.control() as control:
         refuse_unknown(control)
         log_filter = service.Filter(
@@ -106,10 +107,12 @@ def logs(
         )
         if control.environment:
             log_filter = _of_copy(control, log_filter, names or [])
+
         around = around or context
         nearby = ContextFilter(service.matcher(log_filter), around if grep else 0)
         # Lines around a match are only known if the hosts send all lines.
         read_filter = replace(log_filter, grep="") if around else log_filter
+
         hosts = remote_logs.request_logs(control, read_filter)
         try:
             _show(session.flags, control, read_filter, hosts, nearby, limit=limit, follow=follow)

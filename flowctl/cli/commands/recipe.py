@@ -177,6 +177,7 @@ def plan(
     wants_comparison = is_given(ctx, "against") or socket or timeout or sample is not None
     if wants_comparison and not against.strip():
         raise InvalidInput("no period of recorded calls given", remedy="write --against 24h")
+
     parsed_recipes = _read_recipes(session, place, file, celery, django, variable)
     with session.control() as control:
         request = release_checks.Request(canary=canary, allow_older=allow_older)
@@ -184,19 +185,23 @@ def plan(
         plans = release_checks.as_warnings(control, plans)
         plans = [recipes.with_affected(control, planned) for planned in plans]
         given_network.check_recipes(session, control, (), _network_names(plans))
+
         compared = []
         if since := moment(against, control.clock.now()):
             compared = _compare(
                 session, control, parsed_recipes, plans, since, socket, sample, timeout
             )
+
     show_plans(session, plans, compared)
     warn(session, plans)  # last, because a long plan would push them off the screen
     if strict:
         _refuse_warnings(plans)
+
     if out:
         save(out, saved_plans.save(plans))
         option = f" --canary {canary}" if canary else ""
         print_message(session.flags, f"plan saved; to apply it: flowctl apply --plan {out}{option}")
+
     if failed := {comparison.conclusion.value for comparison in compared if not comparison.passed}:
         raise typer.Exit(exit_codes.DIFFERENT if "different" in failed else exit_codes.UNTRIED)
     _exit_if_changed(plans, exit_code=exit_code)
@@ -269,6 +274,7 @@ def diff(
             f'cannot compare a recipe with "{version}"',
             remedy="give one recipe, or two versions such as shop@12 shop@15",
         )
+
     parsed_recipes = (
         [] if is_version else _read_recipes(session, place, file, celery, django, variable)
     )
@@ -281,11 +287,13 @@ def diff(
             warn(session, plans)
             names = "current", "recipe"
         given_network.check_recipes(session, control, (), _network_names(plans))
+
     if not is_for_programs(session.flags):
         for planned in plans:
             emit(redact_urls(diff_with_code(planned.changes, planned.code, *names, planned.words)))
     else:
         show_plans(session, plans)
+
     _exit_if_changed(plans, exit_code=exit_code)
 
 
@@ -602,6 +610,7 @@ def show_plans(
     if not is_for_programs(session.flags):
         emit("".join([*map(_plan_text, plans), *map(_comparison_text, compared)]))
         return
+
     documents = [
         plan_document(planned.changes, planned.waiting, planned.revision, planned.affected)
         | _warnings_and_notes(planned)
@@ -612,6 +621,7 @@ def show_plans(
     ]
     for document, comparison in zip(documents, compared, strict=False):
         document["against"] = builtin(comparison)
+
     names = (f"network/{planned.changes.network}" for planned in plans if planned.has_effect)
     show_object("plan", {"items": documents}, session.flags, names)
 

@@ -48,12 +48,15 @@ def processor(
     """
     session = session_of(ctx)
     limit = seconds(timeout)
+
     with session.control(timeout=limit) as control:
         since = health.before(control) if wait else health.NOTHING_BEFORE
         began = control.clock.now()
         network = renaming.rename_processor(control, name, new)
+
         message = f"processor {name} renamed to {new}; {_REMINDER}"
         show_done(session.flags, "processor", new, message, {"network": network, "formerly": name})
+
         processor = processors.find(control, address_of(network, new))
         application = processor.spec.source.application
         own_sockets = sockets.list_sockets(control, network, new)
@@ -64,6 +67,7 @@ def processor(
                 f"its code names the queue {new}; `flowctl undo` restores the name",
             )
         warn_of_order(session, control, began)
+
         if wait:
             await_network(session, control, network, since, limit)
 
@@ -88,18 +92,22 @@ def network(
     """
     session = session_of(ctx)
     limit = seconds(timeout)
+
     with session.control(timeout=limit) as control:
         since = health.before(control) if wait else health.NOTHING_BEFORE
         began = control.clock.now()
         left = renaming.rename_network(control, name, new)
+
         noun = object_names.words(control, new).network
         message = f"{noun} {name} renamed to {new}; {_REMINDER}"
         show_done(session.flags, "network", new, message, {"formerly": name})
         warn_of_order(session, control, began)
+
         if limited := accounts.accounts_limited_to(control, new):
             print_message(session.flags, f"now limited to {new}: {', '.join(limited)}")
         if left:
             print_message(session.flags, left)
+
         if wait:
             await_network(session, control, new, since, limit)
 

@@ -216,18 +216,21 @@ def _ages_to_collect(
     records = [kind for kind in kinds if kind not in LEAST_AGES]
     if kinds and not records:
         return []
+
     retention.check(records, network)
     default_kinds: Collection[str] = AGES
     if older_than:
         default_kinds = RECORDS
     elif network:
         default_kinds = OF_NETWORKS
+
     who = control.who
     ages = [
         _with_override(age, overrides, who)
         for age in retention.ages(control)
         if age.kind in (records or default_kinds)
     ]
+
     if not older_than:
         return ages
     return [replace(age, seconds=seconds(older_than), who=who) for age in ages]

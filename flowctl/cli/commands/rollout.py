@@ -52,6 +52,7 @@ def status(
     limit = seconds(timeout)
     if limit and not wait:
         raise InvalidInput("--timeout requires --wait")
+
     with session.control() as control:
         rollout = rollouts.find(control, name)
         if wait:
@@ -61,8 +62,10 @@ def status(
                 limit,
                 lambda text: print_message(session.flags, f"waiting: {text}"),
             )
+
         remedy = rollout_remedies.remedy(control, rollout)
         show_sheet(rollout_sheet(rollout, control.clock.now(), remedy), session.flags)
+
         if wait:
             can_retry = rollout_remedies.has_calls_to_retry(control, rollout)
             rollouts.require_promotion([rollout], can_retry=can_retry)

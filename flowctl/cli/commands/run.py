@@ -116,11 +116,13 @@ def run(
     session = session_of(ctx)
     limit = seconds(timeout)
     _refuse_mix(local=local, here=here, slots=slots, post_mortem=post_mortem)
+
     parsed, given = embedded_recipes.whole(
         one_recipe(session, [recipe, *(file or ())], variable),
         given_inputs(session, inputs, recorded),
         session.control,
     )
+
     # SIGTERM must clean up as Ctrl-C does.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     with _control(session, here=here, keep=keep) as control:
@@ -128,6 +130,7 @@ def run(
             given_network.check_recipes(session, control, [parsed.spec.name], ())
         elif not recorded:
             given_network.warn_of_others(session, [parsed.spec.name])
+
         if local:
             with within(limit or None):
                 results, ending = local_run.execute(
@@ -136,8 +139,10 @@ def run(
         else:
             results = _run(session, control, parsed, given, slots, limit)
             ending = None
+
         _show(session, control, results)
         _report_local_run(session, ending)
+
     is_stopped = ending is not None and bool(ending.stopped)
     if results.count.failed and not given and words_for(parsed.spec.processors) == OF_APPS:
         hint = "without --input, every task gets null; to start one task, add --input TASK=JSON"
@@ -231,6 +236,7 @@ def _show(session: Session, control: Control, results: run_recipe.RunResults) ->
         for socket, stored in results.results.items()
     }
     rows = [{"socket": name, "result": value} for name in values for value in values[name]]
+
     if is_table:
         emit(_text(values))
     elif session.flags.output is OutputFormat.JSONL:
@@ -241,6 +247,7 @@ def _show(session: Session, control: Control, results: run_recipe.RunResults) ->
         show_names([f"run/{results.run_id}"])
     else:
         show_object("run", _document(results, values), session.flags)
+
     _report_end(session, results)
 
 
@@ -279,6 +286,7 @@ def _report_end(session: Session, results: run_recipe.RunResults) -> None:
     partial_note = ", partial" if count.omitted else ""
     took = duration(results.seconds)
     print_message(session.flags, f"{plural(count.calls, 'call')}{failed} in {took}{partial_note}")
+
     for reason in omissions(results.omitted)[:10]:
         print_message(session.flags, f"partial: {reason}")
     for socket, calls in results.undecided.items():
@@ -293,12 +301,15 @@ def _report_end(session: Session, results: run_recipe.RunResults) -> None:
             f"unfinished: {plural(calls, 'call')} at {socket}, where no event has met a wait; "
             "to send events, use `flowctl apply` or the fixture local_flow",
         )
+
     held = sum(results.undecided.values()) + sum(results.unmatched.values())
     if (joined := count.waiting - held) > 0:
         print_message(session.flags, f"{plural(joined, 'value')} still waiting in joins")
+
     for call in results.failures[:10]:
         reason = printable(one_line(failure_text(call), 120))
         print_message(session.flags, f"failed: {call.socket}: {reason}")
     if count.failed > 10:
         print_message(session.flags, f"... and {count.failed - 10:,} more")
+
     sys.stderr.flush()

@@ -43,13 +43,16 @@ def set_(
     session = session_of(ctx)
     limit = seconds(timeout)
     value = read_secret(session, f"Value of {name}", f"flowctl secret set {name}")
+
     with session.control(timeout=limit) as control:
         since = health.before(control) if wait else health.NOTHING_BEFORE
         secret, users = secret_values.set_value(control, name, value)
+
         restarted = f"; new executors for {first_of(users)}" if users else ""
         sentence = f"secret {secret} set{restarted}"
         document = {"used_by": users}
         show_done(session.flags, "secret", secret, sentence, document)
+
         if wait and users:
             network = network_in(secret)
             outcome = health.await_processors(

@@ -40,6 +40,7 @@ def _wait_for_database(session: Session) -> None:
         else:
             systemd.notify(systemd.status(""))
             return
+
         if sentence != reported:
             _log.warning("%s", sentence)
         reported = sentence
@@ -112,6 +113,7 @@ def serve(
     body = _body_size(max_body)
     wait = seconds(max_wait)
     origins = tuple(_origin(part.strip()) for text in cors or () for part in text.split(","))
+
     try:
         from flowctl.api.server import Limits, ServerOptions
         from flowctl.api.server import serve as run
@@ -120,6 +122,7 @@ def serve(
             f"the HTTP API needs the package {error.name}",
             remedy="install flowctl with the extra `api`",
         ) from error
+
     platforms.require_linux("the HTTP API runs", remedy="start it on a host of the cluster")
     if is_unencrypted(host, certificate, key, behind_proxy=behind_proxy):
         print_message(
@@ -127,9 +130,11 @@ def serve(
             "warning: tokens are sent unencrypted; "
             "add --certificate, or --behind-proxy if a proxy adds TLS",
         )
+
     log.set_up(session.settings.log_level, session.settings.log_format)
     _wait_for_database(session)
     log.follow_file(session.settings.paths.logs)
+
     limits = Limits(body=body, wait=wait, requests=max_requests)
     options = ServerOptions(host, port, certificate, key, limits, origins)
     run(session.settings, options, lambda url: print_message(session.flags, f"serving {url}"))

@@ -78,6 +78,7 @@ def code(
     if given and reset:
         raise InvalidInput("give --set or --reset, not both")
     text = read_code(given) if given else ""
+
     with session.control() as control:
         if not (given or reset):
             source = tasks.code(control, name).rstrip("\n") + "\n"
@@ -86,7 +87,9 @@ def code(
             else:
                 emit(source)
             return
+
         task = tasks.override(control, name, text)
+
     outcome = "restored to its original code" if reset else "overridden"
     show_done(session.flags, "task", task.name, f"task {task.name} {outcome}", {})
 

@@ -81,15 +81,18 @@ def trace(
     is_document = is_for_programs(session.flags)
     if find and (show_all or is_document):
         raise InvalidInput("--find works only with the folded text", remedy="omit --all and -o")
+
     name = name.removeprefix("run/").removeprefix("call/")
     with session.control() as control:
         ids = [] if name else _selected_ids(session, control, tag, ran_by, limit)
+
         if find or (sys.stdout.isatty() and not (show_all or is_document)):
             unfolding = Unfolding(search=find.strip())
             fold = partial(_folded_run, control, unfolding)
             folded = [fold(name)] if name else _read_runs(session, fold, ids, _folded_calls)
             _show_folded(session, folded, unfolding, ascii_only=ascii_only)
             return
+
         read = partial(queued.run, control)
         runs = [read(name)] if name else _read_runs(session, read, ids, list)
         if is_document:
@@ -172,6 +175,7 @@ def _show_documents(
     if flags.output is OutputFormat.JSONL:
         show_lines(map(builtin, all_calls), flags)
         return
+
     documents: list[Document] = [
         trace_document(
             run_calls,
@@ -183,6 +187,7 @@ def _show_documents(
         )
         for run_calls in runs
     ]
+
     names = (f"call/{call.id}" for call in all_calls)
     if flags.output is OutputFormat.CSV:
         show_rows([call for document in documents for call in document["calls"]], flags)

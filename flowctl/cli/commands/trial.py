@@ -65,6 +65,7 @@ def try_recipe(
     """
     session = session_of(ctx)
     limit = seconds(timeout) or trials.TIME_LIMIT
+
     parsed, given = embedded_recipes.whole(
         one_recipe(session, [recipe, *(file or ())], variable),
         given_inputs(session, inputs, recorded),
@@ -72,10 +73,12 @@ def try_recipe(
     )
     if not recorded:
         given_network.warn_of_others(session, [parsed.spec.name])
+
     # SIGTERM must end the functions as Ctrl-C does.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     trial = trials.run(parsed.spec, given, blobs=parsed.blobs, seconds=limit)
     _show(session, trial)
+
     if trial.ending and trial.ending.stopped:
         raise (TimedOut if trial.ending.is_late else FlowError)(trial.ending.stopped)
     if failures(trial.calls):
@@ -95,6 +98,7 @@ def _show(session: Session, trial: Trial) -> None:
     else:
         document = {"calls": documents, "stopped": trial.stopped, "partial": trial.partial}
         show_object("trial", document, session.flags)
+
     failed = len(failures(trial.calls))
     more = f", {failed} failed" if failed else ""
     if trial.partial:

@@ -132,16 +132,19 @@ def ui(
     if serve:
         if report:
             raise InvalidInput("give --serve or --report, not both")
+
         words = _served_options(command, theme, keymap, is_ascii=bool(ascii_), readonly=readonly)
         for_terminals = {"--bell": is_given(ctx, "bell"), "--no-mouse": not mouse}
         warn_ignored(session.flags, for_terminals, "with --serve")
         _serve_at(session, words, _Endpoint(host, port, certificate, key, behind_proxy))
         return
+
     if host or certificate or key or behind_proxy:
         raise InvalidInput("--host and options for TLS need --serve and --host")
     warn_ignored(session.flags, {"--port": port}, "without --serve")
     if "TEXTUAL_DRIVER" not in os.environ:  # set if a browser is used instead of a terminal
         _refuse_without_terminal()
+
     options = {
         "command": command,
         "readonly": readonly,
@@ -152,14 +155,17 @@ def ui(
         "reopened": reopened,
         "is_remote": remote,
     }
+
     if report:
         _open_report(session, Path(report), options, mouse=mouse)
         return
+
     # Creates or checks the database, so that errors are printed before the screen is switched.
     with session.control() as control:
         token = _remote_token(control) if remote else None
         if token:
             session.settings = control.limit_to(token).settings
+
     _open(session, options | {"token": token}, mouse=mouse)
 
 
@@ -348,10 +354,12 @@ def _frame() -> Iterator[None]:
     if "TEXTUAL_DRIVER" in os.environ:
         yield
         return
+
     previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
     # Switch to the alternate screen, hide the cursor and clear; the cockpit takes over from there.
     emit_styled("\x1b[?1049h\x1b[?25l\x1b[2J\x1b[H flowctl  opening\x1b[999;1H")
     sys.stdout.flush()
+
     try:
         with terminal.without_echo():
             yield

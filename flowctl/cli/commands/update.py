@@ -105,15 +105,18 @@ def processor(
     if code and (git or ref):
         raise InvalidInput(f"give --code or {'--git' if git else '--ref'}, not both")
     text = read_code(code) if code else None
+
     with session.control(timeout=limit) as control:
         record = processors.find(control, name)
         spec = _with_source(record.spec, module=module, git=git, ref=ref, code=text)
         canvas = canvas_of(spec, given)
         desired = replace(with_given(spec, given), canvas=canvas)
+
         change = network_edits.with_processor_changed(record.spec, desired)
         planned = network_edits.edit(control, record.network, change)
         since = health.before(control, record.network)
         _carry_out(session, control, planned, "processor", record.name)
+
         if wait:
             outcome = health.await_processors(
                 control,
@@ -178,21 +181,25 @@ def socket(
     session = session_of(ctx)
     if unscheduled and (cron or interval):
         raise InvalidInput("give a schedule or --no-schedule, not both")
+
     with session.control() as control:
         record = sockets.find(control, name)
         schedule = None if unscheduled else record.spec.schedule
         if times := schedule_of(cron, interval):
             schedule = replace(schedule or times, cron=times.cron, every=times.every, at="")
+
         desired = replace(
             with_join(with_given(record.spec, given), join_mode, by_run, given),
             schedule=schedule,
             schemas=record.spec.schemas | schemas_of(schema or []),
         )
+
         if new_address:
             if desired != record.spec:
                 raise InvalidInput("give --new-address or other changes, not both")
             _replace_address(session, control, record, yes=yes)
             return
+
         change = network_edits.with_socket(record.processor, desired, was=record.spec)
         planned = network_edits.edit(control, record.network, change)
         _carry_out(session, control, planned, "socket", record.name)

@@ -103,6 +103,7 @@ def add(
     session = session_of(ctx)
     check_new(out)
     _check_rights(grant, revoke)
+
     with session.control() as control:
         account = accounts.new(
             control,
@@ -115,6 +116,7 @@ def add(
         )
         account = callers.limited_to(control, account, socket or ())
         given_network.check_caller(session, account.networks)
+
         context = accounts.add(control, account, management_address(management))
         _hand_over(session, account, context, out)
         _warn_if_shared(session, control, account, management)
@@ -173,6 +175,7 @@ def update(
     _check_rights(grant, revoke)
     if all_networks and _networks(session):
         raise InvalidInput("give -n or --all-networks, not both")
+
     with session.control() as control:
         before = accounts.find(control, name)
         added = set(grant or ())
@@ -187,8 +190,10 @@ def update(
         )
         account = callers.limited_to(control, account, socket or ())
         given_network.check_caller(session, account.networks)
+
         has_valid_context = accounts.update(control, account, management_address(management))
         _warn_if_shared(session, control, account, management)
+
     show_done(session.flags, "account", name, f"account {name} changed", {})
     if not has_valid_context:
         what = "to further tasks " * (before.role is Role.CALLER and role is Role.APPLICATION)
@@ -295,6 +300,7 @@ def _hand_over(
     is_daemon = account.role in DAEMONS
     certificates = {} if is_daemon else account_files.certificates_of(context)
     _warn_of_files(session, account_files.left_out(context, certificates))
+
     if flags.output not in (OutputFormat.TABLE, OutputFormat.WIDE, OutputFormat.NAME) and not place:
         document = {"version": VERSION, "kind": "account", **builtin(account)}
         if is_daemon:
@@ -304,14 +310,17 @@ def _hand_over(
             document["certificates"] = certificates
         show_document(document, flags)
         return
+
     text = account_files.to_toml(context, certificates)
     if is_daemon:
         variables = contexts.environment(context).items()
         text = "".join(f"{key}={shlex.quote(value)}\n" for key, value in variables)
+
     if place:
         contexts.write_private(place, text)
     else:
         emit(text)
+
     print_message(flags, f"{account.role} account {name}: its password is not shown again")
     if is_daemon:
         print_message(

@@ -59,11 +59,13 @@ def versions(
     such as pauses and purges.
     """
     session = session_of(ctx)
+
     with session.control() as control:
         place = service.address(control, name)
         now = control.clock.now()
         if not service.list_versions(control, place.network, place.processor, 1):
             refuse_unknown(control, place.network)
+
         if is_whole(ctx, session.flags, "limit"):
             pages = service.pages(control, place.network, place.processor)
             show_pages(

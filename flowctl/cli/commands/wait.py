@@ -153,6 +153,7 @@ def _probe(condition: str) -> Probe:
     if match := _DEPTH.fullmatch(condition):
         most = int(match[2]) - (0 if match[1] else 1)
         return lambda control, _kind, name: _depth(control, name, most)
+
     known: dict[str, Probe] = {
         "ready": _ready,
         "exists": lambda control, kind, name: _exists(control, kind, name, should_exist=True),
@@ -160,6 +161,7 @@ def _probe(condition: str) -> Probe:
         "empty": lambda control, _kind, name: _depth(control, name, 0),
         "done": _check_done,
     }
+
     if condition not in known:
         raise InvalidInput(
             f'invalid condition "{condition}"', remedy="use one of " + ", ".join(CONDITIONS)
@@ -176,17 +178,21 @@ def _ready(control: Control, kind: str, name: str) -> waiting.ConditionState:
             if state.done
             else state
         )
+
     if kind == "network":
         networks.find(control, name)
         state = health.check_network(control, name)
         if not state.done:
             return state
         return waiting.ConditionState(True, f"{words(control, name).network} {name} is ready")
+
     if kind == "call":
         return _check_done(control, kind, name)
+
     document = kinds.sheet(control, kind, name).document
     status = str(document.get("status", "running"))
     state = waiting.ConditionState(status == "running", f"{kind} {name} is {status}")
+
     # An agent that is lost or stopped may be about to start, which is what one waits for.
     is_failed = status in ("error", "failed", "lost") and kind != "agent"
     if is_failed or status == "paused" or document.get("requested_status", "running") != "running":

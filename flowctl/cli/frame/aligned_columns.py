@@ -37,17 +37,20 @@ def _import_tabulate() -> ModuleType:
     vars(metadata).update(version=lambda _name: "unknown", PackageNotFoundError=LookupError)
     widths = ModuleType("wcwidth")
     vars(widths).update(wcswidth=text_width.size)
+
     is_only_thread = threading.active_count() == 1  # another thread could import a substitute
     substitutes = [
         module
         for module in (metadata, widths)
         if is_only_thread and module.__name__ not in sys.modules
     ]
+
     sys.modules.update({substitute.__name__: substitute for substitute in substitutes})
     try:
         library = import_module("tabulate")
     finally:
         for substitute in substitutes:
             del sys.modules[substitute.__name__]
+
     vars(library).update(wcwidth=widths, WIDE_CHARS_MODE=True)
     return library

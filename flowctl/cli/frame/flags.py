@@ -102,12 +102,14 @@ def hoist(line: Sequence[str]) -> list[str]:
     rest: list[str] = []
     words = list(line)
     verb = _verb(words)
+
     while words:
         word = words.pop(0)
         place = command_options if _is_own(verb, word, words[:1] if rest else []) else front
         if word == "--":
             rest += [word, *words]
             break
+
         if word in VALUED:
             if not words:  # the value is missing: do not use another word as the value
                 return [*front, word]
@@ -118,6 +120,7 @@ def hoist(line: Sequence[str]) -> list[str]:
             place += [word[:2], word[2:]]
         else:
             rest.append(word)
+
     return [*front, *rest[:1], *command_options, *rest[1:]]
 
 

@@ -41,16 +41,19 @@ def enter(ctx: typer.Context, command: str, effect: Effect, given: Sequence[Give
     for option in given:
         if option.is_among(["--environment"]):
             environments.parse(option.value.strip(), "--environment")
+
     if not (environment := session.own_settings.environment_name):
         is_production = session.flags.environment == PRODUCTION
         if is_production and effect.network is Network.SELECTS:
             has_all = any(option.is_among(["--all"]) for option in given)
             session.omits_copies = has_all or not _LISTINGS.isdisjoint(command.split())
         return
+
     if effect.network is Network.SELECTS:
         _rename_arguments(ctx, command, environment)
         _rename_networks(session, environment)
         return
+
     session.is_for_cluster = True
     if command in _NEW_LOGINS:
         _limit_login(ctx, environment)
@@ -83,11 +86,13 @@ def _rename_arguments(ctx: typer.Context, command: str, environment: str) -> Non
     parameters = dict(naming_parameters(ctx))
     if command in _NEW_NETWORKS:
         parameters[_NEW_NETWORKS[command]] = True
+
     arguments = [word for name in parameters if parameters[name] for word in _words(ctx, name)]
     has_kind = len(arguments) > 1 and is_kind(arguments[0])
     of_arguments = kind_of(arguments[0]) if has_kind else ""
     if command in effects.NAMES_A_NETWORK:
         of_arguments, has_kind = "network", False
+
     for name, is_argument in parameters.items():
         kind = of_arguments if is_argument else "network" if name == "into" else ""
         words = []
@@ -95,6 +100,7 @@ def _rename_arguments(ctx: typer.Context, command: str, environment: str) -> Non
             is_kept = (is_argument and has_kind) or _is_path(word, command)
             has_kind &= not is_argument
             words.append(word if is_kept else _renamed(word, kind, environment))
+
         if words:
             value = ctx.params[name]
             ctx.params[name] = words[0] if isinstance(value, str) else type(value)(words)

@@ -59,6 +59,7 @@ def refuse_for_all(session: Session, command: str) -> None:
     """
     if not session.flags.network:
         return
+
     others = []
     # The command reports an unreadable database itself; `down` does not even need one.
     with (
@@ -66,6 +67,7 @@ def refuse_for_all(session: Session, command: str) -> None:
         open_control(session.settings, name="flowctl", connect_timeout=CONNECT_TIMEOUT) as control,
     ):
         others = named_networks.others(control, named_networks.existing(control))
+
     if others:
         raise InvalidInput(
             f"-n {session.flags.network} cannot limit `{command}`, which also concerns "
@@ -154,6 +156,7 @@ def _check_names(session: Session, command: str, words: list[str], control: Cont
     named: list[str] = []
     possible: list[str] = []
     ids: list[str] = []
+
     # A missing object or right is reported by the command.
     with suppress(FlowError):
         for word in words[bool(kind) :]:
@@ -167,6 +170,7 @@ def _check_names(session: Session, command: str, words: list[str], control: Cont
                 ids.append(name)
             else:
                 possible += named_networks.in_name(name)
+
         named += named_networks.of_calls(control, ids[:_MOST_IDS])
         if set(possible) - {session.flags.network}:
             named += sorted(set(possible) & set(named_networks.existing(control)))

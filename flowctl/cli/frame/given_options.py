@@ -120,9 +120,11 @@ def _check_repeats(ctx: typer.Context, effect: Effect, given: Sequence[Given]) -
         elif one.is_among(effects.KEYED):
             key, equals, _ = one.value.partition("=")
             by_option[one.option, equals and f" {key}"].append(one)
+
     for (_, key), (*earlier, last) in by_option.items():
         if not (replaced := [one for one in earlier if one.value not in ("", last.value)]):
             continue
+
         is_default = all(is_leading(ctx, one) for one in replaced)
         is_selection = effect.changes is not Changes.NOTHING and last.is_among(effects.SELECTING)
         if is_selection and not (is_default and last.value):
@@ -131,6 +133,7 @@ def _check_repeats(ctx: typer.Context, effect: Effect, given: Sequence[Given]) -
                 "nothing was changed",
                 remedy=_remedy_for_repeat(ctx, last),
             )
+
         # Values are not shown: they may be secret.
         name = replaced[0].name
         where = f"before another {last.name}{key}"

@@ -189,12 +189,14 @@ def format_help(command: Any) -> Any:
             is_plain = parameter.required or parameter.metavar.startswith("[")
             usage = parameter.metavar if is_plain else f"[{parameter.metavar}]"
             parameter.get_usage_pieces = partial(_usage, usage)
+
     subcommands = list(getattr(command, "commands", {}).values())
     for subcommand in subcommands:
         subcommand.short_help = subcommand.short_help or " ".join(
             (subcommand.help or "").partition("\n\n")[0].split()
         )
         format_help(subcommand)
+
     if not command.epilog:  # a group shows the first example of its first subcommands
         first = [
             subcommand.epilog.partition("\n")[0] for subcommand in subcommands if subcommand.epilog

@@ -55,6 +55,7 @@ def _occurrences(ctx: Any, line: Sequence[str]) -> Iterator[Given]:
         for name in (*option.opts, *option.secondary_opts)
         if name.startswith("-")
     }
+
     words = list(line)
     is_global = ctx.parent is None
     while words and (word := words.pop(0)) != "--":

@@ -87,6 +87,7 @@ def field_options(
     def decorate(command: Command) -> Command:
         signature = inspect.signature(command, eval_str=True)
         *explicit, _given = signature.parameters.values()
+
         last = order.split()
         names = [parameter.name for parameter in explicit]
         declared = (
@@ -95,10 +96,12 @@ def field_options(
             for parameter in _parameters(source, is_new=is_new)
             if parameter.name not in names
         )
+
         parameters = sorted(
             [*explicit, *declared],
             key=lambda parameter: last.index(parameter.name) if parameter.name in last else -1,
         )
+
         extended = signature.replace(parameters=parameters)
         command.__signature__ = extended  # type: ignore[attr-defined]
         return command
@@ -121,6 +124,7 @@ def _parameters(
                 min=field.key.least if is_number else None,
                 autocompletion=complete_socket if field.key.format == "address" else None,
             )
+
             kind = _OPTION_TYPES.get(get_origin(field.type) or field.type, field.type)
             kind = str if _is_size(field) else kind
             yield inspect.Parameter(
@@ -150,6 +154,7 @@ def with_given(spec: S, given: Mapping[str, Any], prefix: str = "", *, is_new: b
         InvalidInput: a value is malformed.
     """
     changes: dict[str, Any] = {}
+
     for field in declared_fields(type(spec)):
         present = getattr(spec, field.name)
         value = given.get(prefix + field.name)
@@ -168,6 +173,7 @@ def with_given(spec: S, given: Mapping[str, Any], prefix: str = "", *, is_new: b
             changes[field.name] = _size(value, _names(field)[0])
         else:
             changes[field.name] = value
+
     return replace(spec, **changes)
 
 
@@ -185,12 +191,14 @@ def with_join(
     join = spec.join
     if by_run and field:
         raise InvalidInput("give --by-run or --join-by, not both")
+
     if choice is JoinChoice.NONE:
         if by_run or field:
             raise InvalidInput(
                 f"give --join none or {'--join-by' if field else '--by-run'}, not both"
             )
         return replace(spec, join=Join(timeout=join.timeout))
+
     if by_run is not None and not field:
         join = replace(join, by_run=by_run, field="")
     if choice:

@@ -155,6 +155,7 @@ def call_each(
     flight = _Flight(results, control, limit)
     chosen = deque[Socket]()
     flight.has_streams = any(map(streams.is_stream, target.sockets))
+
     try:
         for position, payload in enumerate(payloads_of(open_input(data, flight.on_idle), form)):
             # The sockets are chosen for `AHEAD` calls at once, since that reads the queue lengths.
@@ -166,6 +167,7 @@ def call_each(
     except InvalidInput:
         flight.print(0)
         raise
+
     flight.print(0)
     return flight.failed
 
@@ -193,15 +195,18 @@ class Results:
         ended = PendingCall([answer.id])
         ended.answer = answer
         reader = streams.StreamReader(control, ended)
+
         while may_be_stream and (page := reader.look()):
             for value in page:
                 self._print_value(whole_result(control, value))
+
         try:
             calls.refuse_failed(answer)
         except CallFailed as error:
             call_label = f"input {self._printed}, call {answer.id}"
             print_message(self._flags, f"failed: {error.message} ({call_label})")
             return True
+
         if not (reader.position and is_void(answer)):
             self._print_value(whole_result(control, answer.result or NULL))
         return False

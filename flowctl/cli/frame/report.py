@@ -24,6 +24,7 @@ def report_error(error: FlowError, words: Sequence[str]) -> int:
     code = exit_codes.code_of(error)
     if "--debug" in words:
         write_stderr("".join(traceback.format_exception(error)))
+
     details: dict[str, Any] = {}
     lines: list[str] = []
     if isinstance(error, NotFound):
@@ -34,6 +35,7 @@ def report_error(error: FlowError, words: Sequence[str]) -> int:
     if error.outcomes:
         details["may_be_accepted"] = error.may_be_accepted
         details["unconfirmed"] = error.unconfirmed
+
     remedy = error.remedy or _listing_of(error)
     _print_error(type(error).__name__, code, error.message, remedy, words, details, lines)
     return code

@@ -19,6 +19,7 @@ from flowctl.services.control import Control
 def write_result(control: Control, result: Value, flags: Flags) -> None:
     """Write a result: JSON in the output format; text, bytes, files, arrays, tables unmodified."""
     result = unmarked_value(result)
+
     if flags.output in (OutputFormat.YAML, OutputFormat.JSON) or flags.jq:
         show_document(body_value(whole_result(control, result)), flags)
     elif flags.output is OutputFormat.CSV:

@@ -73,6 +73,7 @@ class Sender:
         target = self._targets.read(control, self.address, look_up, "the first send")
         if (self.broadcast or len(target.sockets) > 1) and any(part.argument for part in payloads):
             raise InvalidInput("--arg needs one task", remedy="name the task")
+
         ids = target.ids(control, self.options, range(self.sent, self.sent + len(payloads)))
         try:
             if self.broadcast:
@@ -84,6 +85,7 @@ class Sender:
                 name = target.sockets[0].name
                 self.show([{"id": call_id, "socket": name} for call_id in error.accepted])
             raise
+
         self._last_ids = tuple(call_id for call_id, _ in sent[-1:])
         self.show([{"id": call_id, "socket": socket.name} for call_id, socket in sent])
 
@@ -134,6 +136,7 @@ def send_lines(sender: Sender, data: str | None, form: Form) -> None:
         for _ in piping.payloads_of(stream, form):
             pass
         stream.seek(start)
+
     try:
         for payload in piping.payloads_of(stream, form):
             batch.add(payload)
@@ -143,6 +146,7 @@ def send_lines(sender: Sender, data: str | None, form: Form) -> None:
         batch.flush()
         message = f"{error.message} ({plural(sender.sent, 'line')} sent before)"
         raise InvalidInput(message, remedy=error.remedy) from error
+
     batch.flush()
     if not sender.sent:
         sender.send([])  # reports an unknown socket

@@ -134,18 +134,22 @@ class Session:
         is_confirmed = self.flags.confirm == name if name else yes
         if is_confirmed:
             return
+
         if self.flags.confirm and name:
             raise Refused(
                 f"--confirm {self.flags.confirm} does not match context {name}: nothing was changed"
             )
+
         given = f"--confirm {name}" if name else "-y"
         if not self.flags.is_interactive or not sys.stdin.isatty():
             raise InvalidInput(
                 f"confirmation required: {question}", remedy=f"add {given} to confirm"
             )
+
         sys.stderr.write(f"{question} [type {name}] " if name else f"{question} [y/N] ")
         sys.stderr.flush()
         answer = sys.stdin.readline().strip()
+
         is_accepted = answer == name if name else answer.lower() in ("y", "yes")
         if not is_accepted:
             raise Refused("nothing was changed")

@@ -70,10 +70,12 @@ def in_place(control: Control, look: Callable[[], str]) -> None:
 def _as_lines(look: Callable[[], Sequence[Table]], flags: Flags) -> None:
     known: dict[str, dict[str, Any]] = {}
     cut_kinds: set[str] = set()
+
     for _ in poll(_PAUSE):
         for table in look():
             present = dict(zip(table.names, table.items, strict=True))
             before = known.get(table.kind, {})
+
             if flags.output is OutputFormat.NAME:
                 show_names(
                     name for name in present | before if before.get(name) != present.get(name)
@@ -81,6 +83,7 @@ def _as_lines(look: Callable[[], Sequence[Table]], flags: Flags) -> None:
             else:
                 show_lines(diff_listing(before, present), flags)
             known[table.kind] = present
+
             if table.cuts and table.kind not in cut_kinds:
                 cut_kinds.add(table.kind)
                 report_cuts(flags, table.cuts, 'a row that leaves them appears as "deleted"')

@@ -208,6 +208,7 @@ def _request(session: Session, words: Sequence[str], silence: float | None) -> R
     variables = {name: os.environ[name] for name in _PASSED if name in os.environ}
     status = os.fstat(0)
     is_file = stat.S_ISREG(status.st_mode)
+
     return Request(
         words=list(map(os.fsencode, words)),
         variables=variables

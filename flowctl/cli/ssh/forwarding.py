@@ -40,6 +40,7 @@ def forward(ctx: typer.Context, words: list[str]) -> None:
     command = ctx.command_path.partition(" ")[2]
     options = [name for given in given_options(ctx) for name in given.option.opts]
     forms = [command.partition(" ")[0], command, *(f"{command} {name}" for name in options)]
+
     if refused := next((form for form in forms if form in UNAVAILABLE), ""):
         raise InvalidInput(
             f"`flowctl {refused}` is not available over SSH ({session.settings.ssh})",
@@ -47,10 +48,12 @@ def forward(ctx: typer.Context, words: list[str]) -> None:
         )
     if HERE.intersection(forms):
         return
+
     if command == "ui":
         if not all(map(os.isatty, (0, 1, 2))):
             return  # the command refuses
         raise typer.Exit(client.run_on_terminal(session, words))
+
     effect = effects.EFFECTS.get(command)
     changes = effect is None or effect.changes is not effects.Changes.NOTHING
     raise typer.Exit(client.run(session, words, changes=changes))

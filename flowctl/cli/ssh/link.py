@@ -112,6 +112,7 @@ class Link:
         """That of the command; it is set before the first call."""
         self.on_end: Callable[[Kind, bytes], BaseException] = lambda *_: KeyboardInterrupt()
         """Returns the exception for a call whose answer cannot arrive any more."""
+
         self.is_lost = False
         self._reader = reader
         self._pending_read: object = None
@@ -121,6 +122,7 @@ class Link:
         self._all_sent = threading.Event()
         self._functions = functions
         self._received = queue.SimpleQueue[tuple[Kind, bytes]]()
+
         # A thread writes, so that Ctrl-C cannot end a frame in its middle.
         self._unsent = queue.Queue[bytes](_QUEUED_FRAMES)
         threading.Thread(target=self._write, args=(writer,), daemon=True).start()
@@ -251,15 +253,18 @@ class Link:
         if call.function.startswith("flowctl."):
             with suppress(ImportError):
                 import_module(call.function.partition(":")[0])
+
         if (function := self._functions.get(call.function)) is None:
             raise Refused(
                 f"the two ends of the SSH connection differ: one lacks {call.function}",
                 remedy="install the same build of flowctl at both",
             )
+
         types = get_type_hints(function)
         given = {
             name: decoding.decode(bytes(text), types[name]) for name, text in call.arguments.items()
         }
+
         assert self.session is not None
         with ExitStack() as stack:
             if "session" in types:

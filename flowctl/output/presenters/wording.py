@@ -59,9 +59,11 @@ def sheet(control: Control, details: Sheet) -> Sheet:
     if not network:  # such as an agent, which serves several
         tables = tuple((title, table(control, listed)) for title, listed in details.tables)
         return replace(details, tables=tables)
+
     details = _with_gather(control, details, network)
     if (words := object_names.words(control, network)) == OF_RECIPES:
         return details
+
     title_of_sockets = "Queue and schedule" if details.kind == "task" else "Tasks"
     labels = [label for label, _ in details.properties]
     naming_kinds = _NAMING_KINDS.get(details.kind, ())

@@ -150,6 +150,7 @@ def _field(source: Written, name: str, key: str, value: Any) -> Any:
         number = number_of(value) if isinstance(value, str) else value
         if isinstance(number, int | float):
             return float(number)
+
     known_keys = ("enabled", *_TEXTS, *_NUMBERS)
     suggestion = "" if key in known_keys else nearest(key, known_keys)
     hint = f' (did you mean "{suggestion}"?)' if suggestion else ""
@@ -168,22 +169,26 @@ def _check(source: Written, rule: Rule) -> None:
             f'{rule.name}: unknown kind "{rule.kind}"',
             remedy="one of " + ", ".join(METRICS),
         )
+
     if rule.metric not in metrics:
         raise source.wrong(
             [rule.name, "metric"],
             f"{rule.name}: {rule.kind}s have no metric {rule.metric}",
             remedy="one of " + ", ".join(metrics),
         )
+
     if rule.severity not in SEVERITIES:
         raise source.wrong(
             [rule.name, "severity"],
             f'{rule.name}: invalid severity "{rule.severity}"',
             remedy="warning or critical",
         )
+
     if (rule.above is None) == (rule.below is None):
         raise source.wrong(
             [rule.name], f"{rule.name} needs either above or below", remedy='above = "10k"'
         )
+
     if rule.clear is not None and (
         rule.clear > rule.above if rule.above is not None else rule.clear < (rule.below or 0)
     ):

@@ -111,12 +111,14 @@ def member_readings(
         waiting = server_findings.waiting_broker(members)
         reading = (1.0, waiting.sentence) if waiting else (0.0, "")
         yield ("server", "", server_findings.BROKER, "missing"), reading
+
     for member in members:
         missing = None if member.unchecked else float(bool(member.fault))
         yield (
             ("server", "", member.name, "missing"),
             (missing, server_findings.describe_for_alert(member, members)),
         )
+
         if member.lag is not None:
             lag = float(member.lag), server_findings.describe_lag(member)
             yield ("server", "", member.name, "lag"), lag

@@ -89,11 +89,14 @@ def _cluster(control: Control, management: str | None, *, with_broker: bool) -> 
         observation = checks.observe(control, with_broker=with_broker)
     except FlowError:  # not all accounts may count messages; another cause is raised again
         observation = checks.observe(control, with_broker=False)
+
     survey = servers.survey(control, management, servers.THOROUGH, with_failover=True)
     observation = checks.with_members(observation, survey.members)
+
     results = checks.run(observation)
     results += _unchecked_members(control, survey)
     results += servers.check_replicas(control, survey.nodes, management, servers.THOROUGH)
+
     running = sum(agent.status is AgentStatus.RUNNING for agent in observation.agents)
     leader = observation.leader
     passed = {
@@ -104,6 +107,7 @@ def _cluster(control: Control, management: str | None, *, with_broker: bool) -> 
     }
     if working := server_findings.describe_working(survey.members):
         passed[server_findings.CHECK] = working
+
     for name, text in passed.items():
         if not any(finding.check == name for finding in results):
             yield Finding(name, Severity.OK, text)
@@ -248,6 +252,7 @@ def _durability(control: Control) -> Iterator[Finding]:
     settings = control.store.durability.settings()
     if settings is None:
         return
+
     waits_for_standby = (
         settings.synchronous_standby_names and settings.synchronous_commit != "local"
     )
@@ -297,12 +302,14 @@ def _isolation(control: Control, management: str) -> Iterator[Finding]:
         return
     if not (accounts := control.store.accounts.list_accounts()):
         return
+
     try:
         exposure = shared_broker.exposure(control, accounts, management)
     except Unavailable as error:
         text = f"not checked: {error.message}"
         yield Finding("isolation", Severity.NOTICE, text, error.remedy)
         return
+
     if exposure:
         yield Finding("isolation", Severity.NOTICE, exposure, shared_broker.REMEDY)
     else:
@@ -342,11 +349,13 @@ def _pair(control: Control) -> Iterator[Finding]:
     settings = control.settings
     state = settings.state.split(":")[0]
     broker = settings.broker.split(":")[0]
+
     if not settings.shared and not settings.embedded:
         text = f"{state} and {broker}: one of them is local to this machine"
         remedy = "set both FLOWCTL_STATE and FLOWCTL_BROKER to servers, or neither"
         yield Finding("pair", Severity.NOTICE, text, remedy)
         return
+
     hosts = {node.hostname for node in fleet.nodes(control)}
     if settings.state.startswith("sqlite:") and len(hosts) > 1:
         text = f"agents on {len(hosts)} hosts, but the state is a file: {redact(settings.state)}"
@@ -411,6 +420,7 @@ def _versions(control: Control) -> Iterator[Finding]:
             if scheduler.is_running
         },
     }
+
     for kind, releases in daemons.items():
         others = {name for name in releases if releases[name] not in (flowctl.__version__, "")}
         if others:

@@ -67,16 +67,19 @@ def read(control: Control, network: str = "", management: str | None = None) -> 
     observation = checks.observe(control, network)
     survey = servers.quick_survey(control, management)
     observation = checks.with_members(observation, survey.members)
+
     all_findings = checks.run(observation)
     rows = observation.queues
     if management is not None and rows is not None and not survey.is_management_silent:
         all_findings += _dropping_policies(control, management)
     all_findings += servers.check_replicas(control, survey.nodes, management, _MANAGEMENT_TIMEOUT)
+
     dead = sum(row.total for row in rows or () if blocked_messages.has_dead_letters(row))
     failed = control.store.traffic.calls.count(
         CallFilter(network=observation.network, status=(CallStatus.FAILED,), most=MOST_COUNTED)
     )
     notes = [finding for finding in all_findings if not finding.is_problem]
+
     return Status(
         leader=observation.leader,
         agents=tuple(observation.agents),

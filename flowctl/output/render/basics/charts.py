@@ -173,9 +173,11 @@ def stack(
         shown = [all_rows[n] for n in sorted(chosen)]
         rows = _sparklines(charts[0], shown, (width, height), ascii_only) if shown else []
         return [fit(row, width) for row in [*rows, *[EMPTY] * height][:height]]
+
     # A chart of zeros leaves its room to the others.
     charts = [c for c in charts if any(any(series.values) for series in c.series)] or charts
     number = max(1, min(number, len(charts), max(2, height // _GOOD_HEIGHT)))
+
     # The charts share the height; the first ones get the remainder.
     return [
         row
@@ -199,14 +201,17 @@ def _rows_of(chart: Chart) -> list[_Row]:
     measured = [value for series in chart.series for value in series.values if value is not None]
     low = min([0.0, *measured])
     high = max([0.0, *measured])
+
     base = 10
     if chart.unit in _BYTES:
         base = 1024
     elif chart.unit is Unit.SECONDS and high > 60:
         base = 60
+
     least = _LEAST_TOPS.get(chart.unit, 0.0 if low or high else 1.0)
     low = -_round_up(-low, base)
     top = max(least, _round_up(high, base))
+
     tones = {} if chart.is_value else _TONES
     return [
         _Row(series, chart.unit, tones.get(series.name, _OTHER_TONES[n % 4]), low, top)
@@ -261,8 +266,10 @@ def _legend(chart: Chart, width: int, ascii_only: bool) -> list[Line]:
         ]
         for n, row in enumerate(_rows_of(chart))
     ]
+
     needed = sum(text_width.size(span.text) for entry in entries for span in entry)
     gap = Span("  " if needed + 2 * (len(entries) - 1) <= width else " ")
+
     lines: list[list[Span]] = [[]]
     for entry in entries:
         if lines[-1] and sum(text_width.size(span.text) for span in lines[-1] + entry) > width:
@@ -277,19 +284,23 @@ def _plot(chart: Chart, width: int, height: int, ascii_only: bool) -> list[Line]
     lines = height - 1
     low = rows[0].low
     top = rows[0].top
+
     marks = {0: top, lines - 1: low}
     if lines >= 7:  # with an even number of lines, the middle is the upper edge of this one
         marks[lines // 2] = (top + low) / 2
     labels = {y: format_value(value, chart.unit) if value else "0" for y, value in marks.items()}
     margin = max(map(len, labels.values()))
     cells = width - margin - 1
+
     grid = [[(" ", Tone.PLAIN)] * cells for _ in range(lines)]
     for number, row in reversed([*enumerate(rows)]):  # the main series is in front
         _paint(grid, row, _PLAIN_MARKS[number % 4] if ascii_only else "", is_first=not number)
+
     tick, rail, dotted = "+|:" if ascii_only else "┤│┊"
     for x, cells_of_row in product(_release_columns(chart, cells), grid):
         if cells_of_row[x][0] == " ":
             cells_of_row[x] = dotted, Tone.NOTE
+
     drawn = [
         Line((
             Span(labels.get(y, "").rjust(margin), Tone.DIM),

@@ -32,6 +32,7 @@ class ContextFilter(Generic[T]):
                     yield None
                 yield from self._before
                 yield line
+
                 self._before.clear()
                 self._after = self.around
                 self._skipped = False

@@ -94,6 +94,7 @@ def _values(document: Mapping[str, Any], key: str, column: str) -> Iterator[obje
     if column not in document and column.partition(".")[0] not in document:
         yield from labelled or [""]
         return
+
     stored = value_at(document, column)
     yield from stored if isinstance(stored, list | tuple) else [stored]
     if column in ("tags", "labels"):
@@ -104,6 +105,7 @@ def _values(document: Mapping[str, Any], key: str, column: str) -> Iterator[obje
         yield from _task_names(document)
     elif column != "status":
         yield from labelled
+
     if isinstance(stored, str) and _ID.fullmatch(stored):
         yield stored[:_SHOWN_ID]
 

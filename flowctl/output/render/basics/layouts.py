@@ -109,6 +109,7 @@ def _look(source: Written, place: list[str], value: Any) -> Look:
     for key in declaration:
         if key not in _KEYS:
             raise source.wrong([*place, key], f'unknown key "{key}"', remedy="columns and sort")
+
     columns = declaration.get("columns", [])
     sort = declaration.get("sort", "")
     if not isinstance(sort, str):
@@ -119,6 +120,7 @@ def _look(source: Written, place: list[str], value: Any) -> Look:
         raise source.wrong(
             [*place, "columns"], "columns must be a list", remedy='columns = ["name"]'
         )
+
     return Look(tuple(_pick(source, [*place, "columns"], column) for column in columns), sort)
 
 

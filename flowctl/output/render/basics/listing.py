@@ -81,6 +81,7 @@ def board(table: Table) -> Board:
     """Return a table as rows with identity; control characters in recorded texts are replaced."""
     keys = [column.key for column in table.columns]
     narrow = [index for index, column in enumerate(table.columns) if not column.wide]
+
     occurrences: dict[str, int] = {}
     rows = []
     for name, cells, document in zip(table.names, table.rows, table.items, strict=True):
@@ -92,10 +93,12 @@ def board(table: Table) -> Board:
         )
         occurrences[key] = occurrences.get(key, 0) + 1
         key = key if occurrences[key] == 1 else f"{key}#{occurrences[key]}"
+
         shown = tuple(cell if cell.isprintable() else printable(cell) for cell in cells)
         tones = tuple(tone_in(column_key, document) for column_key in keys)
         text = "\n".join(shown[index] for index in narrow)
         rows.append(Row(key, name, network, shown, tones, document, text))
+
     return Board(
         table.kind,
         table.columns,
@@ -250,15 +253,18 @@ def fit(
         if _is_uninformative(whole, shown or whole.rows, index, column.key)
     }
     kept = _fitting_columns(chosen, silent if whole.rows else set(), width)
+
     spare = width - sum(_least(full_width) + GAP for _, _, full_width in kept) + GAP
     slots = []
     x = 0
+
     for index, column, full_width in kept:
         given = min(full_width, _least(full_width) + max(0, spare))
         spare -= given - _least(full_width)
         given = max(1, min(given, width - x))
         slots.append(ColumnSlot(index, x, given, column.right, column.key))
         x += given + GAP
+
     return slots
 
 

@@ -76,6 +76,7 @@ def approvals(
         structs.replace(field, wide=not has_tags) if field.key == "tags" else field
         for field in _FIELDS
     ]
+
     summaries = summarize({approval.id: approval.value for approval in pending})
     fields.append(
         Field(
@@ -85,6 +86,7 @@ def approvals(
             fills=True,
         )
     )
+
     return build("approvals", fields, pending, now, name=attrgetter("id"), footer="\n".join(notes))
 
 
@@ -147,15 +149,18 @@ def preview_lines(approval: Approval, refusal: str, width: int, height: int) -> 
         line((approval.socket, Tone.NAME), "  ", right, (f"  {tags}", Tone.NOTE)), width
     )
     head = head[:2]
+
     room = height - len(head)
     full_text = value_text(approval.value)
     beginning = full_text[: 4 * width * height]  # wrapping is slow, and indentation may be dropped
     texts = beginning.expandtabs(4).split("\n")
     rows = [row for text in texts for row in wrap_words(line(text), width)]
+
     if len(rows) > room:
         rows = wrap_words(line(" ".join(text.strip() for text in texts)), width)
     if len(rows) > room or beginning != full_text:
         rows = [*rows[: room - 1], line(("… the value continues; open it to read all", Tone.WARN))]
+
     return [*head, *rows]
 
 

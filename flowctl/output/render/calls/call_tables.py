@@ -172,6 +172,7 @@ def summarize_run(run_calls: Sequence[Call]) -> RunRow:
     )  # a trace has others, too
     # The earliest call without a parent, or else the earliest of all.
     first = min(of_run, key=lambda call: (bool(call.parent), began(call) or call_end(call) or LAST))
+
     begins = [moment for call in run_calls if (moment := began(call))]
     ends = [moment for call in run_calls if (moment := call_end(call))]
     return RunRow(
@@ -291,6 +292,7 @@ def messages(values: Sequence[Message], now: datetime, *, is_page: bool = False)
         replace(field, wide=is_page or not is_used[field.key]) if field.key in is_used else field
         for field in MESSAGES
     ]
+
     table = build("messages", fields, values, now, name=lambda message: str(message.id))
     body = Field("body", body_text)
     return Table(
@@ -367,6 +369,7 @@ def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet
     call = records.call
     call_input = records.given
     result = records.result
+
     texts = []
     if call.failure:
         texts.append(("Failure", call.failure.traceback or failure_text(call)))
@@ -378,6 +381,7 @@ def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet
         texts.append(("Input", body_text(call_input, 400)))
     if result:
         texts.append(("Result", body_text(result, 400)))
+
     document = record_document(records)
     if waits:
         document["waits"] = waits
@@ -385,6 +389,7 @@ def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet
     document["replayed_as"] = [call.id for call in records.again]
     document["progress"] = reported_progress(records.events)
     progress = progress_text(document["progress"])
+
     return Sheet(
         kind="call",
         name=call.id,

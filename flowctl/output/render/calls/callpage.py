@@ -42,24 +42,30 @@ def _page_lines(page: CallRecords, words: Words) -> Iterator[Line]:
     yield _title_line(call, call.socket)
     if progress := progress_text(reported_progress(page.events)):
         yield line(("progress  ", Tone.DIM), progress)
+
     if call.failure:
         yield from failure_section(failure_text(call), call.failure)
     if page.dropped_sends:
         yield from section("Dropped sends")
         yield from (line("  ", (printable(str(sends)), Tone.WARN)) for sends in page.dropped_sends)
+
     yield from section("Input")
     yield from _input_lines(page.given, call.status)
+
     if page.result or not call.failure:
         yield from section("Result")
         yield from _result_lines(page.result, call)
+
     if call.output:
         yield from section("Output")
         yield from (line("  ", printable(row)) for row in final_text(call.output).splitlines())
+
     yield from section("Times")
     yield from _time_lines(call, page.sent)
     yield from _call_details(call, tags_text(page.tags), words)
     yield from _related_calls("Next calls", page.sent)
     yield from _related_calls("Replayed as", page.again)
+
     if page.events:
         yield from section("Events")
         yield from (
@@ -136,10 +142,12 @@ def _time_lines(call: Call, sent: Sequence[Call]) -> Iterator[Line]:
         ("started", call.started_at, "waiting for an executor"),
         ("ended", call.finished_at, "running, with its steps" if has_steps else "running"),
     )
+
     before: datetime | None = None
     for name, at, meaning in steps:
         if at is None:
             continue
+
         span = "" if before is None else f"  +{duration(seconds_between(before, at))}"
         yield line(
             (f"  {name:<9} ", Tone.DIM),
@@ -173,6 +181,7 @@ def _result_lines(result: Result | None, call: Call) -> Iterator[Line]:
 def _related_calls(title: str, calls: Sequence[Call]) -> Iterator[Line]:
     if not calls:
         return
+
     yield from section(title)
     for call in calls:
         status = (f"{call.status.value:<9}", tone_of("status", call.status.value))
@@ -194,6 +203,7 @@ def brief_lines(details: CallDetails, task: str, wait: str, width: int) -> list[
     has_host = call.agent and call.status is CallStatus.RUNNING
     host = f"  on {printable(call.agent)}" if has_host else ""
     rows = [line(*_title_line(call, task).spans, host, (f"  {call.id[:12]}", Tone.DIM))]
+
     if details.given is not None:
         rows += _labelled("input", _compact(details.given), width)
     if call.failure:
@@ -202,11 +212,13 @@ def brief_lines(details: CallDetails, task: str, wait: str, width: int) -> list[
         rows += _labelled("waits", wait, width, Tone.WARN)
     if details.result is not None:
         rows += _labelled("result", _compact(details.result), width)
+
     frames = traceback_lines(call.failure) if call.failure else []
     trace = [_with_file_name(row, width - _LABEL) for row in frames]
     printed = [line(printable(row)) for row in final_text(call.output).splitlines()]
     for title, lines in (("", trace), ("output", printed[-_BRIEF_OUTPUT:])):
         rows += [_after_label("" if n else title, row) for n, row in enumerate(lines)]
+
     return [cut_off(row, width) for row in rows]
 
 

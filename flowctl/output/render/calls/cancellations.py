@@ -35,6 +35,7 @@ def _describe_whole_run(cancelled: Cancelled) -> str:
         (cancelled.given_up, "failed call"),
     )
     counts_text = ", ".join(plural(count, noun) for count, noun in counts if count)
+
     if cancelled.unconfirmed:
         text = _describe_unconfirmed(f"run {cancelled.run_id}", cancelled.unconfirmed)
         return f"{text} ({counts_text})" if counts_text else text
@@ -45,6 +46,7 @@ def _describe_whole_run(cancelled: Cancelled) -> str:
             f"too late for the composition of run {cancelled.run_id}: all its steps have finished; "
             "any other calls of the run are cancelled"
         )
+
     text = f"run {cancelled.run_id} cancelled" + (f": {counts_text}" if counts_text else "")
     if cancelled.cleans_up:
         return text

@@ -50,4 +50,5 @@ def _details(message: Message, queue: str, now: datetime, reason: str) -> Iterat
         ("origin", message.origin),
         *((key, value) for key, value in sorted(message.extra.items())),
     )
+
     return detail_lines(pairs)

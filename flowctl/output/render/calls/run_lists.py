@@ -93,16 +93,19 @@ def note_of(run: ListedRun, now: datetime) -> str:
         f"{wait.kind} ({text})" if (text := _wait_text(wait, now)) else str(wait.kind)
         for wait in run.waiting
     ]
+
     if run.running_at and run.reported is not None:
         notes.append(f"running at {printable(run.running_at[0])}: {progress_text(run.reported)}")
     elif run.running_at and not notes:
         notes.append(printable(f"running at {first_of(run.running_at)}"))
+
     if run.replayed_as:
         notes.insert(0, replayed_text(run.replayed_as))
     if run.failure:
         notes.append(printable(one_line(failure_text(run.failure), 200)))
     if run.partial and run.status is not RunStatus.PARTIAL:
         notes.insert(0, "partial")
+
     return ", ".join(notes)
 
 
@@ -135,6 +138,7 @@ def runs(
     # A slow search finds runs that have begun or lasted after `now` was read.
     ends = (run.began_at + timedelta(seconds=run.seconds or 0) for run in values if run.began_at)
     now = max([now, *ends])
+
     field_by_key = {field.key: field for field in RUNS}
     is_narrow = 0 < width < _NARROW
     bar = _SHORT_BAR if width >= _NARROW else 0
@@ -161,6 +165,7 @@ def runs(
             title="WAITS FOR / ERROR",
         ),
     )
+
     return build(
         "runs",
         fields,
@@ -224,20 +229,25 @@ def summary_lines(
         (f"  {calls} {took}" if run.seconds is not None else "", Tone.DIM),
         f"  {printable(tags_text(run.tags))}",
     )
+
     lines = [title]
     if run.replayed_as:
         lines.append(line((replayed_text(run.replayed_as), Tone.NOTE)))
+
     if call := run.failure:
         task = names.get(address_of(call.network, call.socket), call.socket)
         lines += _failure_lines(call, task, run.failed, inputs)
+
     lines += _wait_lines(run, inputs, now)
     if run.reported is not None:
         lines.append(labelled("reports", progress_text(run.reported)))
+
     for number, (socket, parts) in enumerate(sorted(run.parts.items(), key=lambda p: _rank(p[1]))):
         task = names.get(address_of(run.network, socket), socket)
         lines.append(
             labelled("" if number else "progress", *_bar(parts), f" {parts} ", (task, Tone.NAME))
         )
+
     if (
         has_socket(run.socket)
         and inputs.get(run.id)

@@ -94,14 +94,17 @@ class RunWords:
             return self._run_state()
         if node.progress is not None:
             return list(_progress(node, node.progress))
+
         is_own = node.kind is NodeKind.CALL and not node.is_part and not is_folded
         if is_own and node.own_status is RunStatus.DONE:
             return [_status(RunStatus.DONE), *self._remarks(node)]
+
         if node.cause is None:
             is_hiding = is_folded and node.status is RunStatus.DONE
             return [*self._own_state(node), *_caught(node.problems if is_hiding else 0)]
         if not (is_folded or node.is_part):
             return [Span("waiting" if node.is_open else node.status.value, Tone.DIM)]
+
         call = node.cause.first_call
         at_task = Span(f" at {self.task(call)}" if call else "")
         return [_status(node.status), at_task, *(self._reason(node.cause) if is_folded else ())]
@@ -127,16 +130,19 @@ class RunWords:
         call = node.call
         if call is None or node.kind is not NodeKind.CALL:
             return
+
         if call.status is CallStatus.RUNNING and call.agent:
             yield Span(f" on {printable(call.agent)}", Tone.DIM)
         if call.id in self._run.tree.records.interrupted:
             yield Span(", after a lost worker", Tone.WARN)
         if call.attempt > 1:
             yield Span(f", attempt {call.attempt:,}", Tone.WARN)
+
         repair = repair_of(node, self._run.tree.records)
         if repair and repair.error:
             earlier = "" if call.failure else f" after {one_line(printable(repair.error), 200)}"
             yield Span(f", retried{earlier}", Tone.WARN)
+
         in_loop = any(above.kind is NodeKind.LOOP for above in node.ancestors())
         has_sent = call.status is CallStatus.FINISHED and call.outputs
         if has_sent and not (node.can_unfold or in_loop):
@@ -183,17 +189,20 @@ def _progress(node: RunNode, progress: Progress) -> Iterator[Span]:
         rounds = f"{'at least ' if done is None else ''}{plural(total, 'round')}"
         yield from (Span(rounds, Tone.NOTE), Span(", "), _status(node.status))
         return
+
     yield Span(plural(total, "call") if done is None else f"{done:,} of {total:,}", tone)
     if failed:
         yield Span(f", {failed:,} failed", Tone.BAD)
     if cancelled:
         yield Span(f", {cancelled:,} cancelled", Tone.WARN)
+
     statuses = Counter(part.status for part in node.children)
     at_least = "+" if node.missing else ""
     for status in LONG_WAITS:
         if number := statuses[status]:
             is_plural = status in (RunStatus.APPROVAL, RunStatus.EVENT) and number > 1
             yield Span(f", {number:,}{at_least} {status}{'s' if is_plural else ''}", Tone.WARN)
+
     yield from _caught(
         sum(part.problems for part in node.children if part.status is RunStatus.DONE)
     )

@@ -49,11 +49,13 @@ def trace_text(
     repeats: dict[str, list[Call]] = {}
     for call in again:
         repeats.setdefault(call.replays, []).append(call)
+
     style = ASCII if ascii_only else WIDE
     sent = send_times(values)
     is_linked = len({call.network for call in values}) > 1
     lines = []
     row = summarize_run(values)
+
     for branch in branches(values):
         network = address_prefix(branch.item.network) if is_linked else ""
         line = f"{branch.rails(style)}{network}{_trace_line(branch.item, sent, repeats)}"
@@ -63,6 +65,7 @@ def trace_text(
         # A join can connect several runs; the root of each other run names it.
         is_other = not branch.depth and branch.item.run_id != row.id
         lines.append(f"{line}  in run {branch.item.run_id[:12]}" if is_other else line)
+
     took = f", {duration(row.seconds)}" if row.seconds is not None else ""
     failed = f", {row.failed:,} failed" if row.failed else ""
     caught = f", {row.caught:,} caught" if row.caught else ""
@@ -100,6 +103,7 @@ def _trace_line(
         parts.append(f"attempt {call.attempt}")
     if call.plug:
         parts.append(f"via {call.plug}")
+
     parts.append(f"{call.id[:12]}  @{call.version}" if call.version else call.id[:12])
     if call.replays:
         parts.append(f"replays {call.replays[:12]}")

@@ -57,6 +57,7 @@ def _call_line(rails: str, call: Call) -> Line:
     took = "" if call.duration is None else f"  {duration(call.duration)}"
     attempt = f"  attempt {call.attempt}" if call.attempt > 1 else ""
     plug = f"  via {call.plug}" if call.plug else ""
+
     return line(
         (rails, Tone.DIM),
         (call.socket, Tone.NAME),

@@ -323,11 +323,13 @@ def terminal_lines(run: TracedRun, unfolding: Unfolding, width: int) -> list[Lin
     drawn = timeline(run, folding, width)
     head = cut_off(line((f"run {run.state.id}", Tone.STRONG), *run_totals(run)), width)
     lines = [head, drawn.explanation, EMPTY, drawn.titles, *(row.line for row in drawn.rows)]
+
     if run.separate.count:
         lines += [EMPTY, *wrap_words(line((separate_runs_text(run.separate), Tone.NOTE)), width)]
     is_open = run.details and run.tree.root.is_open
     if folding.targets or (is_open and not run.search):
         lines += [EMPTY, *call_below(run, width)]
+
     note = ""
     if run.search and not folding.targets:
         note = f'no input, task or error contains "{printable(run.search)}"'

@@ -194,6 +194,7 @@ class Style:
         if entry.level == _MARK:
             rule = f"── {entry.text} ──"
             return [Line((Span(f"{rule:─<{max(0, width)}}", Tone.NOTE),))]
+
         lead = self._lead(entry)
         tone = _TONES.get(entry.level, Tone.PLAIN)
         # The letter shows the level, which the default format of `logging` has, too.
@@ -203,8 +204,10 @@ class Style:
         head, value = split_json(message) if self.pretty else (message, None)
         run = run_label(entry, max(_LEAST_LABEL, width // 5)) if self.has_runs else ""
         first = line(*lead, (run, Tone.NOTE), (printable(head), tone))
+
         if value is None:
             return [first]
+
         indent = " " * sum(len(span.text) for span in lead)
         text = json.dumps(value, ensure_ascii=False, indent=2)
         below = [Line((Span(indent), Span(printable(row), tone))) for row in text.splitlines()]

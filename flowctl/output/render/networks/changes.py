@@ -47,9 +47,11 @@ def plan_text(
     if changes.is_empty and not changes.new:
         unchanged = [f"{words.network} {changes.network}: nothing to change", *_left_lines(waiting)]
         return "\n".join(unchanged) + "\n"
+
     new = " (new)" if changes.new else ""
     lines = [f"{words.network} {changes.network}{new}"]
     lines += [f"  ~ processor {old}: new name {new}" for old, new in changes.names.items()]
+
     first_names: dict[tuple[str, ...], str] = {}
     for change in changes.changes:
         if change.kind != "network" or change.action == "update":
@@ -57,6 +59,7 @@ def plan_text(
             first = first_names.setdefault((change.kind, *details), change.name)
             is_repeated = first != change.name and len(details) > _MOST_REPEATED
             lines += [f"{title}  as {first}"] if is_repeated else [title, *details]
+
     lines += _left_lines(waiting)
     lines += [f"  ! {work_text(work)}" for work in affected]
     return redact_urls("\n".join([*lines, summary(changes)])) + "\n"
@@ -103,10 +106,12 @@ def _field_lines(field: str, old: Any, new: Any) -> Iterator[str]:
                     sides = [False if side is None else side for side in sides]
                 yield from _field_lines(f"{field}.{key}", *sides)
         return
+
     texts = ["" if value in (None, "", [], (), {}) else plain(value) for value in (old, new)]
     if all(len(text) <= _SHORT and "\n" not in text for text in texts):
         yield f"      {field}: {' -> '.join(printable(text) or '(none)' for text in texts)}"
         return
+
     before, after = (
         to_yaml(value) if text and isinstance(value, dict | list | tuple) else text
         for value, text in zip((old, new), texts, strict=True)

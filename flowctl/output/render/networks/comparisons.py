@@ -42,16 +42,19 @@ def _socket_rows(socket: SocketComparison) -> Iterator[tuple[str, Tone]]:
     changed = f"changed: {', '.join(socket.changed)}" if socket.changed else "unchanged"
     sample = f"{socket.sampled:,} of {plural(socket.recorded, 'call')}"
     yield f"  {socket.socket} ({changed}): {sample}", Tone.NAME
+
     if socket.broken:
         first, *rest = socket.broken.splitlines()
         yield f"    the new code cannot be loaded: {first}", Tone.BAD
         yield from ((f"      {row}", Tone.DIM) for row in rest[-_LINES:])
         return
+
     yield f"    {_counts([socket])}", Tone.PLAIN
     yield from _group_rows("different in", socket.fields, Tone.BAD)
     yield from _group_rows("fail now with", socket.failures, Tone.BAD)
     yield from _group_rows("still fail, but now with", socket.other_failures, Tone.WARN)
     yield from _group_rows("not tried:", socket.reasons, Tone.WARN)
+
     if socket.varying:
         fields = first_of(socket.varying, _GROUPS)
         yield f"    ignored, as they differ between two runs of the same code: {fields}", Tone.WARN

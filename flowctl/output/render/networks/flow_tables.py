@@ -331,9 +331,11 @@ def processor_sheet(
         "group": spec.group,
         "description": spec.description,
     }
+
     texts = [("Code", spec.source.code)] if spec.source.code else []
     if processor.error:
         texts.append(("Error", processor.error))
+
     return Sheet(
         kind="processor",
         name=processor.name,
@@ -351,6 +353,7 @@ def _socket_properties(spec: SocketSpec) -> tuple[tuple[str, str], ...]:
     timeout = ""
     if spec.timeout is not None:
         timeout = duration(spec.timeout) if spec.timeout else "none"
+
     settings = {
         "timeout": timeout,
         "retries": str(spec.retry.max) if spec.retry else "",
@@ -378,11 +381,14 @@ def _partition_rules(spec: SocketSpec) -> dict[str, str]:
             limit.name and f"shared as {limit.name}",
             limit.covers_composition and "covers the composition",
         ]
+
     if spec.fair:
         rules["fair"] = [f"by {spec.fair.by}"]
+
     if debounce := spec.debounce:
         waits = f"{duration(debounce.wait)}, at most {duration(debounce.longest)}"
         rules["debounce"] = [waits, debounce.by and f"by {debounce.by}"]
+
     return {key: ", ".join(str(part) for part in parts if part) for key, parts in rules.items()}
 
 
@@ -396,6 +402,7 @@ def with_webhook(sheet: Sheet, socket: Socket, webhook: Webhook, path: str) -> S
     address = f"POST {path}" if path else "the address needs the right send"
     if sheet.kind == "task":  # several sockets may call it
         address += f" (socket {socket.name})"
+
     added = [("webhook", address), ("signature", signature)]
     # A webhook of an earlier release has the ID of its socket as its address, which is no secret.
     if path == PATH + socket.id and not secrets:
@@ -403,6 +410,7 @@ def with_webhook(sheet: Sheet, socket: Socket, webhook: Webhook, path: str) -> S
         added.append(
             ("warning", f"accounts without the right send could read this address: {remedy}")
         )
+
     return replace(
         sheet,
         properties=(*sheet.properties, *added),
@@ -434,10 +442,12 @@ def socket_sheet(
         tables.append(("Joins", joins))
     if queues:
         tables.append(("Queues", queues))
+
     texts = []
     if task := socket.task:
         tables.insert(0, ("Arguments", build("arguments", ARGUMENTS, task.arguments, now)))
         texts.append(_code_section(task))
+
     return Sheet(
         kind="socket",
         name=socket.name,

@@ -80,12 +80,14 @@ def entry_sheet(entry: Entry, now: datetime) -> Sheet:
         ("result", entry.result or ("interrupted" if _is_cut_off(entry) else "-")),
         ("undo", _undo(undo_status(entry), now)),
     )
+
     parts = [text for difference in entry.differences if (text := difference_text(difference))]
     document = table.items[0] | {
         "differences": builtin(entry.differences),
         "shift": builtin(entry.shift),
     }
     texts = (("Changes", "\n".join(parts) + "\n"),) if parts else ()
+
     return Sheet(
         kind="change", name=str(entry.id), properties=pairs, document=document, texts=texts
     )

@@ -39,11 +39,14 @@ def entry_sheet(entry: LibraryEntry, versions: Sequence[int]) -> Sheet:
         ("created", f"{created}{entry.created_by}"),
         ("description", entry.description or "-"),
     )
+
     sockets = [row for spec in entry.recipe.processors for row in _sockets(spec)]
     tables = [values_table("sockets", "socket parameters description", sockets)] if sockets else []
+
     document = builtin(entry)
     # The key `version` of a document is that of its format.
     document["number"] = document.pop("version")
+
     return Sheet(
         kind="library entry",
         name=entry.address,

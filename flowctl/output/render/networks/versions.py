@@ -44,6 +44,7 @@ def version_sheet(
         ("comment", entry.comment or "-"),
         ("change", f"{entry.id} of flowctl history"),
     )
+
     document = versions([entry], now).items[0] | {
         "name": name,
         "changes": plan_document(changes, {}, None)["changes"],
@@ -51,6 +52,7 @@ def version_sheet(
         "code": builtin(code),
         "later_code": builtin(later_code),
     }
+
     texts = (
         ("Changes", diff_with_code(changes, code, "before", name, words) or "none\n"),
         (
@@ -58,6 +60,7 @@ def version_sheet(
             diff_with_code(later, later_code, name, "now", words) or "nothing\n",
         ),
     )
+
     return Sheet(kind="version", name=name, properties=pairs, document=document, texts=texts)
 
 
