@@ -60,6 +60,7 @@ def remove(control: Control, copies: Sequence[str], *, purge: bool) -> Iterator[
         network.name for network in networks.list_networks(control) if network.name in copies
     ]
 
+    # Check all copies first, so that a refusal deletes none.
     for name in present:
         networks.check_deletable(control, name, together=copies)
         if not purge:

@@ -97,6 +97,7 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
         count = sum(gone[call.id] for call in group)
         control.store.journal.record_result(number, f"{plural(count, 'failed call')} deleted")
 
+    # Last, so that the refusal of some calls does not keep the others.
     retry_checks.refuse_awaited_without_letter([*awaited.values()])
     return gone.total()
 

@@ -37,6 +37,7 @@ def put(control: Control, url: str, network: str, path: Path, *, may_link: bool 
 
     with store_errors(control, url):
         store = open_value_store(control, url)
+        # Record it first, so that the parts of an interrupted write are collected.
         values.begin(value, network)
 
         try:

@@ -126,6 +126,7 @@ def renew(renewed: Sequence[Member], kept: ServersSecrets) -> None:
     plans = [member.plan for member in renewed]
     may_have_new_key = any(plan.replaces_authority or plan.facts.is_renewing for plan in plans)
 
+    # All members must trust a new key of the authority before any has a certificate from it.
     for member in renewed:
         member.host.report("renewing the certificate of the servers")
         member.host.run(member_scripts.BEGIN_RENEWAL)
