@@ -224,10 +224,12 @@ def _inputs_of_children(node: Node, value: Value) -> list[Value] | Failure:
         return [value] if node.steps else []
     if isinstance(node, Parallel | Funnel):
         return [value] * len(node.branches)
+
     assert isinstance(node, Segment)
     whole = whole_reference(value.body) if value.content_type == JSON else None
     if whole and (chunks := split_list(whole, node.size)) is not None:
         return [Value(msgspec.json.encode(chunk)) for chunk in chunks]
+
     try:
         items = _ITEMS.decode(value.body if value.content_type == JSON else b"")
     except (msgspec.DecodeError, RecursionError):
@@ -253,8 +255,10 @@ def _pass_result_up(
     if not path:
         yield End(path, value)
         return
+
     if not isinstance(at(program, path), Step):
         yield Close(path)
+
     parent = path[:-1]
     index = path[-1]
     node = at(program, parent)

@@ -82,6 +82,7 @@ def _noise(findings: Iterable[CallFinding]) -> set[str]:
                 varied[change.kind].append(change)
             else:
                 stable[change.kind] += 1
+
     return {
         kind
         for kind, changes in varied.items()

@@ -269,12 +269,14 @@ def _compare_run(evidence: Evidence, run: OpenRun) -> None:
             side.whole_runs += 1
             side.failed_whole_runs += calls.has_failed_attempt
             _compare(socket, RUN_ATTEMPTS, not calls.has_failed_attempt, run.is_new)
+
         if run.has_ended:
             _compare(socket, RUN_OUTCOMES, not calls.has_failed_call, run.is_new)
             if calls.timed:
                 _compare(socket, RUN_DURATIONS, calls.seconds / calls.timed, run.is_new)
             processor = processor_of(SocketName(name))
             failed[processor] = failed.get(processor, False) or calls.has_failed_call
+
     for processor, has_failed_call in failed.items():
         _add(_tests(evidence.processors, processor), RUN_OUTCOMES, not has_failed_call, run.is_new)
 

@@ -79,6 +79,7 @@ def after_failed_step(
     tickets = _tickets(exits, canvas)
     plugs = exits.of_kind(PlugKind.ERROR)
     scatters = tickets.scatters if len(plugs) == 1 else ()
+
     of_task = structs.replace(
         failure, socket=exits.socket, call_id=canvas.id, run_id=canvas.run_id, step=UNSET
     )
@@ -89,6 +90,7 @@ def after_failed_step(
         over_plug(plug, child_message(plug, message, number, document, scatters), now)
         for plug in plugs
     ]
+
     after = after_failure(
         tickets, message, task_call(exits, canvas, CallStatus.FAILED, now), reports
     )

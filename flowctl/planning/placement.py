@@ -204,6 +204,7 @@ class _Draft:
         exceeded = self._exceeded_agents()
         if not exceeded:
             return
+
         for keeps_busy, processor in product((True, False), reversed(processors)):
             for deployment in self._unpinned(processor):
                 kept = self._busy.get(_key_of(deployment), 0) if keeps_busy else 0
@@ -215,6 +216,7 @@ class _Draft:
                     exceeded[deployment.agent].take(spec.resources, -slots)
                     fitting = (used - slots) * spec.calls_per_executor
                     self._cut(deployment, max(0, self._planned(deployment) - fitting))
+
         self._exceeded = {
             name: amounts for name, amounts in exceeded.items() if amounts.is_exceeded()
         }
@@ -293,6 +295,7 @@ class _Draft:
             hosts = self._capacity.hosts(spec, present)
         else:
             return {}
+
         request = PlacementRequest(
             network=processor.network, processor=processor.name, executors=executors, hosts=hosts
         )
@@ -346,6 +349,7 @@ class _Draft:
                             Resize(**step_fields(deployment), concurrency=slots),
                         )
                     )
+
         resizes.sort(key=lambda resize: (resize[0] > 0, resize[1].network, resize[1].deployment))
         return (*sorted(retires, key=_step_key), *(step for _, step in resizes), *self._creates)
 
@@ -359,10 +363,12 @@ class _Draft:
             for deployment in self._unpinned(processor)
             if self._planned(deployment)
         }
+
         calls = processor.spec.calls_per_executor
         last = [*placed][-1]
         offered = sum(placed.values()) * calls
         unused = max(0, offered - missing)
+
         for agent, executors in sorted(placed.items()):
             concurrency = executors * calls
             if agent == last:
@@ -371,6 +377,7 @@ class _Draft:
                 self._concurrency[_key_of(present[agent])] += concurrency
             else:
                 self._create(processor, agent, concurrency)
+
         return offered - unused
 
     def _create(self, processor: Processor, agent: str, concurrency: int) -> None:

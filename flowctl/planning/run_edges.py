@@ -151,18 +151,22 @@ def _stages(call: Call, pattern: str, children: list[_Ends]) -> list[_Ends]:
         return []
     if pattern in _AT_ONCE:
         return [stage] if (stage := _together(children)).first else []
+
     recorded = sorted((child for child in children if child.began_at), key=_beginning)
     queued = [child for child in children if not child.began_at]
+
     stages: list[list[_Ends]] = []
     for child in recorded:
         if not stages or pattern in _IN_ORDER or not _is_beside(child, stages[-1]):
             stages.append([])
         stages[-1].append(child)
+
     if stages and queued and pattern not in _IN_ORDER:
         has_ended = all(child.ended_at for child in stages[-1])
         is_final = len(children) == call.outputs if pattern == "funnel" else len(stages[-1]) == 1
         if not (has_ended and is_final and len(queued) == 1):
             queued = stages.pop() + queued
+
     return [stage for stage in map(_together, [*stages, queued]) if stage.first]
 
 

@@ -95,19 +95,23 @@ def _why_reserved(capacity: FreeCapacity, spec: ProcessorSpec) -> str:
     largest = capacity.largest(spec) if spec.resources else None
     if largest is None:
         return ""
+
     memory = f"{size(needs.memory)} of memory"
     gpus = plural(needs.gpu, "GPU")
+
     if needs.memory > largest.memory[0]:
         free, name = largest.memory
         is_close = size(free) == size(needs.memory)
         shown = f"{free >> 20:,} MiB" if is_close else size(free)
         return f"needs {memory} per executor; {_most(free, shown, name)}"
+
     if needs.gpu > largest.gpus[0]:
         if not any(Amounts.from_agent(agent).gpus for agent in capacity.candidates(spec)):
             where = f"host {spec.host} offers none" if spec.host else "no suitable agent offers one"
             return f"needs {gpus} per executor; {where}"
         free, name = largest.gpus
         return f"needs {gpus} per executor; {_most(free, str(free), name)}"
+
     return f"needs {memory} and {gpus} per executor; no agent has both free"
 
 
@@ -134,12 +138,14 @@ def _why_no_agent(capacity: FreeCapacity, spec: ProcessorSpec) -> str:
     selected = (agent for agent in capacity.agents.values() if is_selected(agent, spec))
     if reason := why_refused(selected, spec):
         return reason
+
     if others := capacity.candidates(structs.replace(spec, container=Container())):
         reason, remedy = why_forbidden(others)
         if reason:
             return f"{reason}; {remedy}"
         where = f"host {spec.host} has no" if spec.host else "no agent has a"
         return f"{where} container engine; install podman or docker"
+
     labels = _labels(spec)
     if spec.host:
         lack = f"host {spec.host} does not have label {labels}"

@@ -241,6 +241,7 @@ def _aftermath(
     message = unrun.message
     if is_absence and unrun.failure.type == BY_USER.type:  # with its run
         return Aftermath([], [], False)
+
     if is_absence:
         # Part 0 of 1 is the whole ticket; the branch only adds the mark of the failure.
         carried = {
@@ -249,6 +250,7 @@ def _aftermath(
         return Aftermath(
             tickets.holding(carried).pass_on(message, (), reason=reason_of(message)), [], False
         )
+
     if unrun.failure.type == BY_USER.type:
         return after_cancellation(tickets, message, call)
     is_reported = call.status is CallStatus.FAILED and not message.canvas

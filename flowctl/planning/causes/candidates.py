@@ -146,11 +146,13 @@ def _value_families(
     for value, call in pairs:
         groups[value is True or value is False, value].append(call)  # True equals 1
     shared = [(value, calls) for (_, value), calls in groups.items() if len(calls) >= LEAST_CALLS]
+
     if shared and len(groups) > 1:
         listed = [
             (replace(about, value=_shortened(value)), as_set(calls)) for value, calls in shared
         ]
         yield Family(len(listed), listed)
+
     if 2 < len(groups) <= 8 * _MOST_LISTED:
         only_failed = [key for key, members in groups.items() if not as_set(members) & ~failed]
         if 2 <= len(only_failed) <= _MOST_LISTED:
@@ -218,6 +220,7 @@ class InputFields:
         self._fields = defaultdict[FieldLocation, list[tuple[Any, int]]](list)
         self.cut: set[int] = set()
         """The calls with more than `MOST_FIELDS` fields."""
+
         for call, value in enumerate(inputs):
             fields = walk(value)
             for location, content in islice(fields, MOST_FIELDS):
@@ -225,6 +228,7 @@ class InputFields:
                 self._fields[path].append((content, call))
             if next(fields, None):
                 self.cut.add(call)
+
         common = [
             path for path, occurrences in self._fields.items() if len(occurrences) >= LEAST_CALLS
         ]
@@ -273,6 +277,7 @@ class InputFields:
         listed = [(replace(about, test="is", value=name), as_set(types[name])) for name in types]
         if len(listed) <= 1:
             listed = []
+
         if path and isinstance(path[-1], str):
             objects = Counter(
                 call for value, call in self._fields[path[:-1]] if type(value) is dict
@@ -281,6 +286,7 @@ class InputFields:
             if lacking:
                 present = replace(about, test="present"), as_set(call for _, call in occurrences)
                 listed = [(replace(about, test="missing"), as_set(lacking)), present, *listed]
+
         if listed:
             yield Family(len(listed), listed)
 

@@ -80,6 +80,7 @@ class CauseSearch:
             failed = self._failed & self._open
             if failed.bit_count() < self._least:
                 return
+
             pool = [
                 candidate
                 for family in self._families
@@ -88,6 +89,7 @@ class CauseSearch:
             ]
             if not (best := self._best(pool)):
                 return
+
             best = self._named_by(error, self._refined(best), pool)
             calls = reduce(and_, (part.calls for part in best))
             conditions = (self._rounded(part, self._select(best, part)) for part in best)
@@ -214,6 +216,7 @@ class CauseSearch:
         calls = self._select(parts)
         failed = self._failed
         subjects = {(part.condition.subject, part.condition.field) for part in parts}
+
         alike: list[CallCondition] = []
         for other in sorted(
             pool, key=lambda candidate: (candidate.calls & self._open ^ calls).bit_count()
@@ -222,9 +225,11 @@ class CauseSearch:
             is_near = differing.bit_count() <= (1 - _ALIKE) * calls.bit_count()
             if not is_near or len(alike) == _MOST_ALIKE:
                 break
+
             about = other.condition.subject, other.condition.field
             lost = (differing & failed).bit_count()
             if about not in subjects and lost <= (1 - _ALIKE) * (calls & failed).bit_count():
                 subjects.add(about)
                 alike.append(self._rounded(other, self._open))
+
         return tuple(alike)

@@ -53,15 +53,18 @@ class Balance:
         self._targets = targets
         self._moves = moves
         self._may_move = may_move
+
         agents = [layout.agents[name] for name in targets.open if layout.agents[name].slots]
         self._slots = {agent.name: agent.slots for agent in agents}
         self._trusted = (targets.trusted() & self._slots.keys()) - held
         self._executors = {
             name: self._count_executors(layout.on_agent[name]) for name in self._slots
         }
+
         self._candidates: dict[str, list[Deployment]] = {}
         self._movable_executors = dict.fromkeys(self._slots, 0)
         self._emptiest: dict[object, str] = {}
+
         for move in moves.values():
             spec = layout.processor(move.source).spec
             before = move.source.concurrency
@@ -112,6 +115,7 @@ class Balance:
             if (agent := self._emptiest_target(source))
             and self._share(agent) < self._share(name, -1)
         ]
+
         agents = {choice.agent for choice in choices}
         free = {agent for agent in agents if self._moves.admits(self._layout.agents[agent])}
         possible = [

@@ -58,6 +58,7 @@ class Evacuation:
         if not any(host.room for host in hosts):
             self.staying.append((source, self._why_no_room(source)))
             return {}
+
         name = self._layout.strategies.get(source.network, "balanced")
         request = PlacementRequest(
             network=source.network,
@@ -67,6 +68,7 @@ class Evacuation:
         )
         built_in = STRATEGY.built_in.get(name)
         answer = built_in(request) if built_in else self._extension(name, request)
+
         placed = {agent: count for agent, count in (answer or {}).items() if count}
         if answer is not None and not placed:
             self.staying.append((source, f'placement strategy "{name}" chose no other host'))

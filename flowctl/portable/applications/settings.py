@@ -48,6 +48,7 @@ def setting_fields(project: str) -> dict[str, Any]:
     modules = {
         name: module for name, module in list(sys.modules.items()) if _is_in(module, project)
     }
+
     for name, value in _settings(modules):
         inner = _plain_values(name, value, modules, _DEPTH, {})
         for inner_name, inner_value in islice(inner, _MOST_LISTED):
@@ -57,6 +58,7 @@ def setting_fields(project: str) -> dict[str, Any]:
         if rest := repr(list(islice(inner, _MOST_VALUES)))[1:-1]:
             portable = rest.replace(project, "").encode(errors="replace")
             values.add((f"{name}.rest", hashlib.sha256(portable).hexdigest()))
+
     return {"settings": list(values), "path_settings": paths}
 
 

@@ -217,6 +217,7 @@ class _Entries:
         is_pausing = now < datetime.fromisoformat(times.next_check) <= now + _LONGEST_PAUSE
         if is_pausing and entry.name in _checked_entries:
             return times
+
         _checked_entries.add(entry.name)
         try:
             last_run = datetime.fromisoformat(times.last_run)
@@ -228,6 +229,7 @@ class _Entries:
             log.exception("cannot check or send the entry %s", entry.name)
             self.errors.append(error)
             seconds = _PAUSE_AFTER_ERROR
+
         longest = _LONGEST_PAUSE.total_seconds()
         pause = timedelta(seconds=longest if seconds is None else min(seconds, longest))
         return times._replace(next_check=(now + pause).isoformat())
@@ -286,12 +288,14 @@ def _run_scheduler(app: Any, records: Records, errors: list[Exception]) -> None:
     """
     if not _record_as_last_process(records):
         close(app)  # its entries lack what the other one has sent
+
     if app in _schedulers:
         try:
             _use_scheduler(app, records, errors)
             return
         except Exception as error:  # its lock may have expired during a pause
             log.warning("restarting beat_scheduler after %r", error)
+
     # RedBeat derives the life of its lock from this interval, so that of a killed executor ends
     # soon.
     longest = interval(app, SCHEDULER_EVERY)
@@ -300,6 +304,7 @@ def _run_scheduler(app: Any, records: Records, errors: list[Exception]) -> None:
     scheduler = _schedulers[app] = service.scheduler  # first: its module may handle the signal
     if _is_recorded(scheduler):
         _restore_runs(scheduler, records)
+
     signals.beat_init.send(sender=service)
     _use_scheduler(app, records, errors)
 

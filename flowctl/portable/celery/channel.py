@@ -126,6 +126,7 @@ class Channel(virtual.Channel, ABC):  # type: ignore[misc]
         if exchange.endswith(_CONTROL):
             self._answer(message)
             return
+
         to_protocol_2(message)
         if not (task := message["headers"].get("task")):
             if exchange == self.application("").conf.event_exchange:
@@ -135,6 +136,7 @@ class Channel(virtual.Channel, ABC):  # type: ignore[misc]
                 f'cannot publish to "{exchange or routing_key}": flowctl carries only tasks; '
                 "use a separate kombu.Connection for other messages"
             )
+
         app = self.application(task)
         parameters = self._look_up(task, app)
         message["properties"]["delivery_info"] = {"exchange": exchange, "routing_key": routing_key}
@@ -158,6 +160,7 @@ class Channel(virtual.Channel, ABC):  # type: ignore[misc]
             for queue, name, kind, key in self._bindings(app)
             if name == exchange and matches(kind, key, routing_key)
         }
+
         if self.typeof(exchange).type == "fanout" or len(queues) > 1:
             raise ValueError(
                 f'cannot broadcast a task over the exchange "{exchange}": in flowctl it runs once; '

@@ -109,9 +109,11 @@ def _add_file(scan: CodeScan, file: str, label: str, imported_names: dict[str, A
     # With a path of bytes, `discovery` does not count this as a read by the application.
     with open(os.fsencode(file), "rb") as stream:
         code = stream.read()
+
     uses_celery = b"celery" in code.lower()
     if not (uses_celery or _MAY_NAME_QUEUE.search(code)):
         return
+
     module = ast.parse(code)
     names = {"settings": django_settings(), **imported_names}
     for node in _queues_in(module, names):
@@ -120,6 +122,7 @@ def _add_file(scan: CodeScan, file: str, label: str, imported_names: dict[str, A
             scan.queues.append(queue)
         elif queue is _UNKNOWN:
             scan.unknown_queues.append(f"{label}:{node.lineno}")
+
     if uses_celery:
         _add_uses(scan, module, label)
 

@@ -95,11 +95,13 @@ def _add_tasks(layout: Layout, routed: dict[Any, str]) -> list[str]:
         f"the queues {' and '.join(same)} share the processor {layout.processor_of(same[0])}"
         for same in _collisions(layout.queues).values()
     ]
+
     shared = _collisions([*(task.name for task in routed), OTHER_TASKS])
     for name, same in shared.items():
         warnings.append(
             f"{' and '.join(same)} would both be named {name}: they run in {OTHER_TASKS}"
         )
+
     for task, queue in routed.items():
         if name_of(task.name) not in {*shared, OTHER_TASKS}:
             keys = {**_socket(task), **layout.keys_of(queue)}
@@ -109,6 +111,7 @@ def _add_tasks(layout: Layout, routed: dict[Any, str]) -> list[str]:
                 f"{task.name} has {min(protections)}, but shares the name {name_of(task.name)} "
                 "with another task: give one of them another `name`"
             )
+
     return warnings
 
 
@@ -129,6 +132,7 @@ def django_queues() -> list[str]:
 def _load(target: str) -> Loaded:
     application = application_of(target)
     module, _, name = application.partition(":")
+
     try:
         with refusing_other_workers(lines_of(target)):
             return load(target)

@@ -51,6 +51,7 @@ def differences(
     ):
         is_idle = isinstance(effect, Unlisted) and effect.startswith(NO_EFFECT)
         names_by_effect.setdefault(Harmless(NO_EFFECT) if is_idle else effect, []).append(name)
+
     sentences = [
         _sentence(list(dict.fromkeys(names)), effect)
         for effect, names in names_by_effect.items()
@@ -83,6 +84,7 @@ def _newly_limited(app: Any, tasks: Sequence[Any], commands: Sequence[Command]) 
         for options in workers
         if kind_of_pool(options.get("pool", app.conf.worker_pool)) in ("thread", "solo")
     ]
+
     limits = ("time_limit", "soft_time_limit")
     return [
         task.name
@@ -130,11 +132,13 @@ def _settings(app: Any) -> Iterator[tuple[str, str]]:
     prefix = f"{app.namespace}_".lower() if app.namespace else ""
     given = (str(key).lower() for key in conf)
     names = {key[len(prefix) :] if key.startswith(prefix) else key for key in given}
+
     for name in sorted({*DEFAULTS, *(name for name in names if name.startswith(_FAMILIES))}):
         value = conf.get(name)
         effect = effect_of(name, support.SETTINGS)
         if effect == support.UNKNOWN and name not in DEFAULTS:  # only the application reads it
             continue
+
         if name == "broker_transport_options":
             value = {key: option for key, option in (value or {}).items() if key not in _OPTIONS}
         is_kept = effect in support.OF_OWN_BACKEND and beat.other_backend(app)

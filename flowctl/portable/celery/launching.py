@@ -92,6 +92,7 @@ def _run_to_command(line: Line) -> _Reached:
             _raise_cause(errors[-1])
         if end.code:
             raise
+
     raise LookupError(f"{' '.join(line.words)} starts no Celery worker; {_INSTEAD}")
 
 
@@ -144,10 +145,12 @@ def _run_program(words: list[str]) -> None:
     """Run a script, a module or the program of an installed package as the main program."""
     if re.fullmatch(r"python[\d.]*", os.path.basename(words[0])):
         words = words[2:] if words[1:2] == ["-u"] else words[1:]
+
     if words[:1] == ["-m"] and words[1:]:
         sys.argv[:] = words[1:]
         runpy.run_module(words[1], run_name="__main__")
         return
+
     sys.argv[:] = words
     program = "".join(words[:1])
     if entry_point := _console_script(os.path.basename(program)):

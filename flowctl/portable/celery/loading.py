@@ -40,6 +40,7 @@ def load(
     """
     _require_celery()
     arguments = [*sys.argv]
+
     try:
         app, commands = _find(target, queue)
         worker = worker_for(queue, commands) if queue else None
@@ -47,6 +48,7 @@ def load(
         _override(app.conf, _WORKER_SETTINGS, options)
         for command in commands:
             _override(app.conf, _BEAT_SETTINGS, command.options)
+
         app.set_current()
         app.set_default()
         prepare(app)

@@ -100,13 +100,16 @@ def to_protocol_2(message: dict[str, Any]) -> None:
     headers = message["headers"]
     if method := headers.pop("compression", None):
         message["body"] = compression.decompress(message["body"], method)
+
     if "task" in headers:
         return
+
     fields = serialization.loads(
         message["body"], message["content-type"], message["content-encoding"], force=True
     )
     if not (isinstance(fields, dict) and {"task", "id"} <= fields.keys()):
         return
+
     canvas = {name: fields.pop(name, None) for name in CANVAS}
     body = fields.pop("args", ()), fields.pop("kwargs", {}), canvas
     serializer = serialization.registry.type_to_name[message["content-type"]]

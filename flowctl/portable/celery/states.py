@@ -240,6 +240,7 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
                     on_message(meta)
                 if task_id not in waiting:
                     yield task_id, meta
+
             if not waiting or max_iterations:
                 return
             if is_due and on_interval:
@@ -266,6 +267,7 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
                     continue
                 has_news = True
                 yield task_id, meta
+
             if not (has_news or reads_all):
                 return
 

@@ -133,6 +133,7 @@ class _Compiler:
             return FAILURE
         if kind := _format_of(cls):
             return _unchanged(kind)
+
         name = getattr(cls, "__name__", repr(cls))
         variables = dict(zip(getattr(cls, "__parameters__", ()), parts))
         if type(cls).__name__ == "TypeAliasType":
@@ -140,6 +141,7 @@ class _Compiler:
         else:
             compile_field = partial(self._field, cls, variables)
             inner = library_types.model(cls, hint) or record_types.record(cls, compile_field)
+
         title = "_".join([name, *(part.name for part in parts)])
         return inner._replace(name=name, schema=defined(title, inner.schema))
 
@@ -445,6 +447,7 @@ def _check_substitute(
     """
     if type(taken) is type(value) and not any(differences(value, taken)):
         return
+
     if isinstance(taken, Failure):
         remedy = f'the key "{FAILURE_MARK}" is reserved for flowctl'
     elif type(sent) is dict and type(value) is not dict:
@@ -459,6 +462,7 @@ def _check_substitute(
             "annotate only one of them"
         )
         return
+
     raise Mismatch(
         f"this {member.name} would arrive as {taker.name}, whose JSON is the same; {remedy}"
     )

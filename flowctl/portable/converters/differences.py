@@ -177,18 +177,21 @@ def is_equal(sent: Any, arrived: Any) -> bool:
         # In a repeated hour, times of different zones are never equal.
         are_aware = sent.tzinfo is not None and arrived.tzinfo is not None
         return are_aware and sent.astimezone(timezone.utc) == arrived.astimezone(timezone.utc)
+
     if (
         type(sent) is type(arrived)
         and hasattr(type(sent), "__array__")
         and len(getattr(sent, "shape", ())) > 0
     ):
         return _have_same_cells(sent, arrived)
+
     try:
         if sent == arrived:
             return True
         is_nan = sent != sent and arrived != arrived
     except (ValueError, TypeError, ArithmeticError):  # arrays have no truth value
         return _are_opaque(sent, arrived)
+
     has_equality = any("__eq__" in vars(cls) for cls in type(sent).__mro__[:-1])
     return _are_opaque(sent, arrived) and (is_nan or not has_equality)
 

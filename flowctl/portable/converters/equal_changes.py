@@ -31,8 +31,10 @@ def lost_of_time(moment: datetime) -> str:
             "this datetime arrives without its `fold`, so as the first of two equal hours; "
             "send moment.astimezone(timezone.utc)"
         )
+
     if zone is None or type(zone) is timezone:
         return ""
+
     offsets = {datetime(moment.year, month, 1, tzinfo=zone).utcoffset() for month in range(1, 13)}
     if len(offsets) == 1:
         return ""

@@ -122,6 +122,7 @@ def _changed(node: _Node) -> _Node:
         field["validation_alias"] = [*_read_paths(name, field), [_written_name(name, field)]]
     if _ignores_aliases(node):
         node["config"] = {**node["config"], "validate_by_alias": True}
+
     if node.get("type") != "model" or not node.get("custom_init"):
         return node
     # pydantic calls such a constructor with the JSON values, and so leaves this schema.

@@ -170,6 +170,7 @@ def check_subclass(value: Any, cls: Any) -> None:
     """Refuse a value of another class, or one that would lose something as an instance of this."""
     if not isinstance(value, cls):
         raise expected(cls.__name__, value)
+
     subclass = type(value).__name__
     base = cls.__name__
     known = field_names(cls)
@@ -179,6 +180,7 @@ def check_subclass(value: Any, cls: Any) -> None:
         raise Mismatch(
             f'{subclass} would arrive as {base}, without "{lost[0]}"; annotate it as {union}'
         )
+
     added = (name for sub in type(value).__mro__ if sub not in cls.__mro__ for name in vars(sub))
     for name in added:
         is_own = not name.startswith(("_", "model_")) and name not in (*known, "Config")

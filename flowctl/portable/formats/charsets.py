@@ -109,6 +109,7 @@ def lines(stream: BinaryIO, name: str, declared: str = "") -> Generator[str, Non
     encoding = encoding_of(start, declared)
     errors = "strict" if encoding.startswith(("utf-16", "utf-32")) else "surrogateescape"
     text = io.TextIOWrapper(buffered, encoding, errors=errors, newline="")
+
     number = 0
     try:
         for number, line in enumerate(text, 1):

@@ -40,6 +40,7 @@ class Failure(Exception):
                 f'"the card has expired"); got {type!r} and {message!r}'
             )
         _check_details(details)
+
         super().__init__(type, message)
         self.description: dict[str, Any] = {
             "type": type,

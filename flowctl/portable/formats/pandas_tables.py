@@ -41,6 +41,7 @@ def to_table(frame: Any) -> Any:
     stored += [("the index", level) for level in _levels(frame.index)]
     arrays, notes = _encode_all(stored)
     labels, label_notes = _encode_all([("the labels", level) for level in _levels(frame.columns)])
+
     about = {
         "notes": notes,
         "index": _describe(frame.index),
@@ -51,6 +52,7 @@ def to_table(frame: Any) -> Any:
         "attrs": _encode_attrs(frame.attrs),
         "unique_labels": not frame.flags.allows_duplicate_labels,
     }
+
     schema = _usual_schema(frame)
     metadata = {**schema.metadata, _NOTES: json.dumps(about)}
     return pa.table(arrays, names=schema.names, metadata=metadata)

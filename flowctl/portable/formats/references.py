@@ -121,10 +121,12 @@ def split_list(reference: Reference, size: int) -> list[Reference] | None:
     items = reference.get("items", [0])
     if reference["type"] != "list" or not (_are_counts(shape) and _are_counts(items)):
         return None
+
     count = reference["shape"][0]
     first = items[0]
     if count > reference["size"]:  # it is invalid: each item takes at least one byte
         return None
+
     spans = ((start, min(size, count - start)) for start in range(0, count, size))
     return [
         {

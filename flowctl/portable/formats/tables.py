@@ -340,6 +340,7 @@ def continuation(items: Sequence[Mapping[str, Any]], table: Layout, protect: boo
     names = table.names or [_cell(key, protect) for key in keys]
     if not names:
         raise ValueError("the rows have no columns")
+
     places = {name: place for place, name in enumerate(unique(names))}
     columns = {key: places.get(key, places.get(_cell(key))) for key in keys}
     by_place = {place: key for key, place in columns.items()}
@@ -349,6 +350,7 @@ def continuation(items: Sequence[Mapping[str, Any]], table: Layout, protect: boo
                 f'the file has no column "{key}", only {", ".join(places)}; '
                 "remove the key, or add the column to the file"
             )
+
     ordered = [by_place.get(place) for place in range(len(names))]
     return ("" if table.names else _line(names, table, _SEPARATORS)) + "".join(
         _line(["" if key is None else _cell(item.get(key), protect) for key in ordered], table)

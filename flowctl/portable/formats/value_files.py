@@ -117,17 +117,20 @@ class ValueWriter:
         kind = _require_format(value)
         is_small = not self._folder or _is_small(value)
         value_id, file = ("", io.BytesIO()) if is_small else self._create()
+
         with file:
             try:
                 is_written = isinstance(value, Snapshot)
                 facts = value.write(file) if is_written else FORMATS[kind].write(value, file)
             except (ImportError, RuntimeError) as error:  # such as a type that Arrow lacks
                 raise ValueError(f"a {kind} cannot be written: {error}") from error
+
             size = file.seek(0, os.SEEK_END)
             if value_id and size > SMALL:
                 return {KEY: value_id, "type": kind, "size": size, **facts}
             file.seek(0)
             data = base64.b64encode(file.read()).decode()
+
         if value_id:
             os.unlink(self._paths.pop())
         return {KEY: "", "type": kind, "size": size, **facts, "data": data}

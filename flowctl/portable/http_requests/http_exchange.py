@@ -70,6 +70,7 @@ def exchange(
     parts = split(url)
     connection, target, added = _route(parts, timeout, tls)
     sent = _fields(method, {"User-Agent": "flowctl", "Connection": "close", **added}, headers, body)
+
     was_sent = False
     try:
         connection.connect()
@@ -213,13 +214,16 @@ def _receive(incoming: _Incoming, method: str) -> Response:
         while 101 < response.status < 200:  # `begin` skips only 100, not 103 Early Hints
             response.headers = None  # type: ignore[assignment]
             response.begin()
+
         headers = response.headers
         if incoming.has_ended:
             raise http.client.HTTPException("the connection ended before the end of the headers")
         if any(isinstance(defect, MissingHeaderBodySeparatorDefect) for defect in headers.defects):
             raise http.client.HTTPException("the response has a malformed header")
+
         has_body = method != "HEAD" and response.status not in (204, 304)
         body = _body(response) if has_body else b""
+
     for coding in reversed(_values(headers, "Content-Encoding") if body else []):
         body = body if coding == "identity" else _unpack(body, coding)
     return Response(response.status, response.reason, headers, body)
@@ -255,6 +259,7 @@ def _check_size(size: int) -> None:
 def _unpack(body: bytes, coding: str) -> bytes:
     if coding not in _WINDOW_BITS:
         raise ValueError(f"unsupported Content-Encoding {coding}; accept only gzip and deflate")
+
     for bits in _WINDOW_BITS[coding]:
         rest = body
         unpacked = bytearray()
@@ -269,4 +274,5 @@ def _unpack(body: bytes, coding: str) -> bytes:
         except zlib.error:
             continue
         return bytes(unpacked)
+
     raise ValueError(f"the body of the response is not valid {coding}")

@@ -229,14 +229,17 @@ def _send_envelope(session: smtplib.SMTP, host: str, mail: Mail, skip_refused: b
     is_ascii = mail.content.isascii() and "".join(addresses).isascii()
     if not (is_ascii or session.has_extn("smtputf8")):
         raise ValueError(f"{host} accepts only addresses in ASCII: {addresses}")
+
     _raise_if_refused(
         {f"the sender {mail.sender}": session.mail(mail.sender, [] if is_ascii else ["SMTPUTF8"])}
     )
+
     replies = {}
     for address in mail.recipients:
         replies[address] = session.rcpt(address)
         if replies[address][0] == 421:  # the server closes the connection
             raise _Refused({address: replies[address]})
+
     refused = {what: reply for what, reply in replies.items() if reply[0] // 100 != 2}
     if not skip_refused or len(refused) == len(replies):
         _raise_if_refused(refused)

@@ -152,6 +152,7 @@ class Sender(Composable[P, R]):
         sending.check_key(key)
         if key == "":
             warnings.warn("the key is empty, so each send runs the task; use None", stacklevel=2)
+
         given: dict[str, object] = {
             "delay": delay,
             "key": key,
@@ -165,6 +166,7 @@ class Sender(Composable[P, R]):
         }
         if tags is not None:
             given["tags"] = add_tags(self._options.get("tags", ()), tags)
+
         chosen = {name: value for name, value in given.items() if value is not None}
         return Sender(self._task, {**self._options, **chosen})
 
@@ -248,6 +250,7 @@ class Sender(Composable[P, R]):
             raise TypeError(
                 f"{name}(): a handler cannot have a `deadline`; give its task a `timeout`"
             )
+
         call = self.after_result(args, kwargs)
         for parameter, of_parameter in list(self._task.signature.converters.items())[:1]:
             try:
@@ -502,6 +505,7 @@ class App:
         self.include = [include] if isinstance(include, str) else list(include)
         self.module: str = sys._getframe(1).f_globals.get("__name__", "")  # noqa: SLF001
         self.recipe_keys: dict[str, Any] = dict(options)
+
         self.tasks: dict[str, Task[..., Any]] = {}
         """By the names of their sockets."""
         self.processors: dict[str, dict[str, Any]] = {}

@@ -471,6 +471,7 @@ def parallel(*branches: Any, errors: str = "stop") -> Any:
     if errors not in ("stop", "keep"):
         raise ValueError(f'invalid errors {errors!r}: expected "stop" or "keep"')
     on_failure = "keep" if errors == "keep" else "fail"
+
     branches = with_lists(branches)
     parts = flattened(branches)
     if parts and not any(isinstance(part, Composition) for part in parts):
@@ -479,6 +480,7 @@ def parallel(*branches: Any, errors: str = "stop") -> Any:
         raise TypeError(
             f"parallel() got compositions and {others[0]!r}; add its arguments: .s(...)"
         )
+
     result = _tuple_of([_in_list(part.result, on_failure) for part in parts])
     is_list = any(isinstance(branch, (list, tuple)) for branch in branches)
     app = next((part.app for part in parts if part.app), None)

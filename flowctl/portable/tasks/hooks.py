@@ -64,11 +64,13 @@ def run_task(
     scopes = [_Scope(hook, first, wait) for hook in task.app.hooks.around_call]
     if not scopes:
         return function(*arguments, **kwargs)
+
     bound = partial(function, *arguments, **kwargs)
     if inspect.iscoroutinefunction(function):
         return _await(scopes, bound)
     if inspect.isasyncgenfunction(inspect.unwrap(function)):
         return _generate_async(scopes, bound)
+
     with ExitStack() as stack:
         for scope in scopes:
             stack.enter_context(scope)

@@ -128,11 +128,13 @@ class Signature:
         """
         if not self.parameters:
             return self.dump(args, kwargs)
+
         first = self.parameters[0].name
         if first in (self._args_name, self._kwargs_name):
             raise Mismatch("the result of the previous step needs a named first parameter")
         if first in kwargs:
             raise Mismatch(f'the argument "{first}" is the result of the previous step')
+
         steps = self._dumps.copy()
         steps[first] = lambda _value: None
         if self._positional:

@@ -159,6 +159,7 @@ def with_edited(
         Change(action="update", kind="processor", name=other.name, before=other, after=other)
         for other in others
     ]
+
     marked = tuple(
         structs.replace(change, restarts=True, edited=edited[change.name])
         if (change.kind, change.action) == ("processor", "update") and change.name in edited

@@ -123,10 +123,12 @@ def optional_parts(
     """
     dependencies = read_dependencies(source, read, python)
     lacking = set(normal(packages)) - _package_names(dependencies)
+
     with _errors_of(file := pyproject.file_in(dependencies.home)):
         table = dependencies.table(file)
         extras = [*dig(table, "project", "optional-dependencies"), *dig(table, *_POETRY, "extras")]
         groups = [*dig(table, "dependency-groups"), *dig(table, *_POETRY, "group"), "dev"]
+
     # `dev` comes last, so that a narrower group with the package is suggested instead.
     for key, names in (("extras", extras), ("groups", sorted(groups, key="dev".__eq__))):
         if not lacking:
@@ -179,6 +181,7 @@ def _read_file(
 ) -> None:
     name = posixpath.basename(dependencies.file)
     dependencies.top = dependencies.project = posixpath.dirname(dependencies.file) or "."
+
     if name == "uv.lock":
         locks.inspect_uv(dependencies, folder, extras, groups)
     elif name == "poetry.lock":
@@ -227,6 +230,7 @@ def _detect(dependencies: Dependencies, source: Source) -> str:
                 rf'(editable|virtual) = "{re.escape(str(member))}"', dependencies.read(lock) or ""
             ):
                 return lock
+
         files = (
             posixpath.normpath(f"{folder}/{name}")
             for name in _preferred(dependencies, source, folder)
@@ -243,6 +247,7 @@ def _preferred(dependencies: Dependencies, source: Source, folder: str) -> tuple
     lists = dig(table, "project", "dependencies") or dig(table, "tool", "poetry", "dependencies")
     if not (lists or source.extras or source.groups):
         return (*_LOCKS, *others, *(["pyproject.toml"] if "project" in table else []))
+
     pins = posixpath.normpath(f"{folder}/requirements.txt")
     if not dependencies.exists(pins) or any(
         dependencies.exists(f"{folder}/{name}") for name in _LOCKS
@@ -250,6 +255,7 @@ def _preferred(dependencies: Dependencies, source: Source, folder: str) -> tuple
         return (*_LOCKS, "pyproject.toml")
     if not (source.extras or source.groups) and _covers_project(dependencies, pins, folder):
         return ("requirements.txt",)
+
     dependencies.warnings.append(
         f"hosts install from {pyproject.file_in(folder)}, and do not use {pins}; "
         "choose one with `dependencies` in the source"

@@ -61,10 +61,12 @@ def inspect_poetry(
     table = dependencies.table(pyproject.file_in(dependencies.top))
     if not table:
         raise ValueError("there is no pyproject.toml beside it")
+
     lock = _open(dependencies, Tool.POETRY)
     entries = _entries_by_name(lock.get("package", ()))
     requirements = pyproject.requirements(dependencies, table, extras, groups)
     pyproject.add_folder(dependencies, dependencies.top)
+
     roots = _needs(requirement.name for requirement in requirements)
     for need in _add_needed(dependencies, entries, roots):
         for package in entries.get(need.name, ()):
@@ -72,6 +74,7 @@ def inspect_poetry(
             is_local = source.get("type") in ("directory", "file")
             if is_local and _poetry_selects(dependencies, table, package, extras):
                 _add_path(dependencies, need.name, source["url"])
+
     dependencies.outdated = outdated.of_poetry(dependencies, table, requirements, entries)
 
 
@@ -83,6 +86,7 @@ def inspect_pylock(
     default_groups = lock.get("default-groups", [])
     _check_known("extra", extras, lock.get("extras", ()))
     _check_known("group", groups, [*lock.get("dependency-groups", ()), *default_groups])
+
     selected_groups = (*groups, *normal(default_groups))
     for package in lock.get("packages", ()):
         if not dependencies.applies(package.get("marker", ""), extras, selected_groups):
@@ -90,6 +94,7 @@ def inspect_pylock(
         name = canonicalize_name(package["name"])
         if is_flowctl(name):
             continue
+
         dependencies.locked[name] = _versions([package])
         path = dig(package, "directory", "path") or dig(package, "archive", "path")
         if path:

@@ -179,10 +179,12 @@ def of_poetry(
     """
     if not pyproject.allows(pyproject.required_python(table), dependencies.python):
         return ""  # nothing was locked for this interpreter
+
     # Of `^1 || ^2`, a requirement keeps only the last range, so its version cannot be checked.
     with_alternatives = {
         name for name, keys in pyproject.sources_of(table) if "|" in keys.get("version", "")
     }
+
     for requirement in needed:
         if is_flowctl(requirement.name):
             continue
@@ -194,6 +196,7 @@ def of_poetry(
             return _message(dependencies, _other_version_text(requirement, entries[-1]), "poetry")
         if not any(_has_extras(requirement, entry, locked) for entry in entries):
             return _message(dependencies, _lacking_text(requirement), "poetry")
+
     return ""
 
 

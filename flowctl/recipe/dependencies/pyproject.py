@@ -128,11 +128,13 @@ def add_folder(dependencies: Dependencies, folder: str) -> bool:
     table = dependencies.table(file_in(folder))
     setup = _setup_text(dependencies, folder)
     dependencies.settings[file_in(folder)] = _settings(table)
+
     is_compiled = _is_compiled(table, setup)
     if is_compiled and folder not in dependencies.compiled:
         dependencies.compiled.append(folder)
     if not is_compiled or PurePosixPath(dependencies.home).is_relative_to(folder):
         _add_import_path(dependencies, folder, table, setup)
+
     if not is_compiled and re.fullmatch(r"[a-z0-9-]+", name := own_name(table)):
         version = dig(table, "project", "version") or dig(table, "tool", "poetry", "version") or "0"
         groups = _entry_points(table)
@@ -143,6 +145,7 @@ def add_folder(dependencies: Dependencies, folder: str) -> bool:
                 file_in(folder), name, table, package.version
             )
         dependencies.imported.setdefault(name, package)
+
     return not is_compiled
 
 

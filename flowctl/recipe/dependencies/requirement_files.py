@@ -166,9 +166,11 @@ class RequirementFiles:
         if path.lower().endswith(ARCHIVES):
             dependencies.installed.add(path)
             return f"./{path}{selected}"
+
         table = dependencies.table(pyproject.file_in(path))
         if not (table or dependencies.exists(f"{path}/setup.py")):
             raise ValueError(f'"{path}" has no pyproject.toml or setup.py, or is not uploaded')
+
         name = pyproject.own_name(table)
         is_imported = pyproject.add_folder(dependencies, path) and name in dependencies.imported
         if dig(table, "tool", "uv", "sources"):
@@ -177,6 +179,7 @@ class RequirementFiles:
         elif is_imported and pyproject.is_static(table) and not any(pyproject.poetry_lists(table)):
             self._describe(path, table, extras)
             return name
+
         dependencies.installed.add(path)
         return f"./{path}{selected}"
 

@@ -79,6 +79,7 @@ def add_sources(
             is_imported = is_used and is_selected
             if not other or (other, True) in pending or (other, is_imported) in pending:
                 continue
+
             if not is_imported:  # the tool still reads it, and decides
                 dependencies.installed.add(other)
                 if not other.lower().endswith(ARCHIVES):
@@ -106,6 +107,7 @@ def _paths(
                 and canonicalize_name(keys.get("group", "")) in ("", *groups)
             )
             yield name, posixpath.join(place, path), is_selected
+
     for lines in pyproject.standard_lists(dependencies.table(pyproject.file_in(folder))):
         for line in lines:
             if isinstance(line, str) and (path := local_path(line)):

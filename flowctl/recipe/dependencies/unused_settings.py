@@ -48,6 +48,7 @@ def of_files(dependencies: Dependencies) -> Iterator[str]:
     for name, command in _OTHER_LOCKS.items():
         if not is_exported and dependencies.exists(file := posixpath.normpath(f"{folder}/{name}")):
             yield f"hosts do not use the versions and indexes of {file}; export them: {command}"
+
     has_own_places = dependencies.addresses or dependencies.is_locked
     file = posixpath.normpath(f"{folder}/pip.conf")
     if (
@@ -67,6 +68,7 @@ def of_groups(dependencies: Dependencies) -> Iterator[str]:
         dependencies.table(pyproject.file_in(dependencies.home)), "dependency-groups"
     ):
         return
+
     file = pyproject.file_in(dependencies.project if dependencies.file else dependencies.home)
     names = [
         name

@@ -191,12 +191,14 @@ class _Merge:
         self._notes = notes
         self._inheritance = inheritance
         self._owner = ("processors", importer) if importer else ()
+
         named = inheritance.first_file((*self._owner, "source")) or 0
         self._origin = max(named, inheritance.last_drop(self._owner))
         """The file that names the application; what the import finds counts as written there."""
         self._pinned = {
             deployment.get("processor") for deployment in recipe.get("deployments", {}).values()
         }
+
         self._keys = self._read("source", application.keys)
         self.queues = {
             name: self._read(f"processors.{name}", values)
@@ -255,9 +257,11 @@ class _Merge:
             discovered = {
                 key: value for key, value in discovered.items() if key not in _CONCURRENCY_KEYS
             }
+
         merged = self._kept_sockets(name, discovered["sockets"], sockets)
         for socket, keys in sockets.items():
             merged[socket] = self._socket(name, socket, keys, merged.get(socket))
+
         derived = _override(discovered, self._keys)
         values = _override(
             self._inheritance.passed(derived, _IMPORT, name, origin=self._origin), declared
@@ -328,6 +332,7 @@ class _Merge:
                     f"{queue}.{name} gets only "
                     "the calls that are sent to its queue"
                 )
+
         replaced = TIMES if keys.keys() & TIMES else ()
         return {key: value for key, value in discovered.items() if key not in replaced} | dict(keys)
 

@@ -99,6 +99,7 @@ def _place_declared(
     """
     left = list(entries)
     free = [scheduled for scheduled in _declared_schedules(declared) if scheduled.entry]
+
     for entry, scheduled in _candidates(entries, free):
         if entry not in left or scheduled not in free:
             continue
@@ -113,6 +114,7 @@ def _place_declared(
             sockets[entry.processor][scheduled.name] = entry.keys
             left.remove(entry)
         free.remove(scheduled)
+
     return left
 
 

@@ -181,6 +181,7 @@ def _check_deployments(spec: NetworkSpec, notes: Notes) -> None:
             notes.add(f"{path}.processor", message, notes.hint(deployment.processor, known))
         elif processor.host and processor.host != deployment.agent:
             notes.add(f"{path}.agent", f"{processor.name} may run on {processor.host} only")
+
     for name, concurrency in pinned.items():
         if name in known and concurrency > _max_concurrency(known[name]):
             message = f"is {_max_concurrency(known[name])}, but its deployments need {concurrency}"

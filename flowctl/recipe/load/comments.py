@@ -37,6 +37,7 @@ class Comments:
         comments = cls()
         names = {f"plugs[{plug_name(plug)}]": n for n, plug in enumerate(spec.plugs)}
         processors = {processor.name for processor in spec.processors}
+
         for comment in spec.comments:
             path = comment.path
             if path.startswith("plugs["):
@@ -45,10 +46,12 @@ class Comments:
                 path = path if path.split(".")[1] in processors else ""
             if not path:
                 continue
+
             if comment.beside:
                 comments.beside(path, comment.text)
             else:
                 comments.above(path, comment.text)
+
         return comments
 
     def above(self, path: str, text: str) -> None:

@@ -258,6 +258,7 @@ class EmbeddedNetwork:
         candidates = self._open.find_sockets(name, self.placeholder.open_sockets)
         if len(candidates) == 1:
             return candidates[0]
+
         if candidates:
             message = (
                 f'network {self._network} has several open sockets "{name}": '
@@ -269,6 +270,7 @@ class EmbeddedNetwork:
             target = self.placeholder.open_sockets.get(name, name)
             message = f'network {self._network} has no open socket "{target}"'
             remedy = notes.hint(name, self._open.names())
+
         notes.add(path, message, remedy)
         return ""
 

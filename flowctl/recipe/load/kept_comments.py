@@ -95,6 +95,7 @@ def _scan(text: str) -> Iterator[_FoundComment]:
                 for other in rest
                 if "#" in other
             )
+
         if stop.index > end:
             end = stop.index
             line = stop.line

@@ -53,6 +53,7 @@ def by_network(positions: Iterable[Sequence[Layer]], outside: Outside) -> list[l
     networks: dict[str, list[Layer]] = {}
     by_written_name: dict[str, str] = {}
     previous: list[str] = []
+
     for layers in positions:
         names = []
         for layer in layers:
@@ -62,10 +63,12 @@ def by_network(positions: Iterable[Sequence[Layer]], outside: Outside) -> list[l
             if not name and len(layers) == 1 and previous:
                 name = _refined(layer, previous)
             name = name or f"/{layer.source}"  # `read` reports the missing name
+
             by_written_name[layer.written_name] = name
             networks.setdefault(name, []).append(layer)
             names.append(name)
         previous = list(dict.fromkeys(names))
+
     return list(networks.values())
 
 

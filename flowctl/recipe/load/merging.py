@@ -178,6 +178,7 @@ class Merger:
         kept = dict(enumerate(earlier))
         is_env_file = path[-1] == "env_file"
         numbers = {name: n for n, item in kept.items() for name in self._names(kind, item)}
+
         added = []
         for item in later.items:
             name = next(iter(self._names(kind, item) if kept or is_env_file else ()), "[]")
@@ -191,6 +192,7 @@ class Merger:
             elif not equal:
                 remedy = "write the item as the earlier file does" if earlier else ""
                 self._notes.add(".".join(path), _NOTHING_TO_REMOVE, remedy, position=item.position)
+
         return (*kept.values(), *added)
 
     def _names(self, kind: Kind, item: Node) -> list[str]:
@@ -212,10 +214,12 @@ class Merger:
             inner = _item_kind(kind)
             items = (self._rebase(inner, item, has_checkout=has_checkout) for item in node.items)
             return replace(node, items=tuple(items))
+
         if isinstance(node, Scalar):
             plain = kind.short if isinstance(kind, Forms) else kind
             is_fixed = plain is scalars.REQUIREMENT and has_checkout  # relative to the checkout
             return node if is_fixed else self._rebase_path(plain, node)
+
         kind = _shape(kind, node.entries)
         has_checkout = any(_at(node, ("source", key)) for key in ("project", "git"))
         entries = []

@@ -22,6 +22,7 @@ def renamed_network(spec: NetworkSpec, old: str, new: str) -> NetworkSpec:
     processors = tuple(with_own_steps(processor, spec.name) for processor in spec.processors)
     plugs = tuple(renamed_plug(plug, old, new) for plug in spec.plugs)
     names = dict(zip(map(plug_name, spec.plugs), map(plug_name, plugs), strict=True))
+
     changed = structs.replace(
         spec,
         processors=tuple(renamed_processor(processor, old, new) for processor in processors),

@@ -392,6 +392,7 @@ def _invalid_webhook_names(webhook: Webhook) -> Iterator[tuple[str, str, str]]:
     elif source and not re.fullmatch(_HEADER, source):
         remedy = "a path into the body begins with a dot: .event.id"
         yield "delivery_id", f"invalid name of a header {source!r}", remedy
+
     for name in webhook.headers:
         if not re.fullmatch(_HEADER, name):
             yield (

@@ -399,9 +399,11 @@ class _Composer:
             raise _Unreadable(
                 "a recipe is a mapping of keys", first.start_mark, 'begin with "network: NAME"'
             )
+
         _refuse_tag(first)
         root = self._node(first, "", 1)
         assert isinstance(root, MappingNode)
+
         for _ in self._events:  # this also refuses a second document
             pass
         return root

@@ -25,6 +25,7 @@ def check_partitions(processors: Sequence[ProcessorSpec], notes: Notes) -> None:
         for socket in processor.sockets:
             if not socket.has_partitions:
                 continue
+
             problems = list(_problems(processor, socket))
             if (limit := socket.limit) and limit.name:
                 name = socket_name(processor.name, socket.name)
@@ -32,6 +33,7 @@ def check_partitions(processors: Sequence[ProcessorSpec], notes: Notes) -> None:
                 if (limit.concurrency, limit.rate) != (first.concurrency, first.rate):
                     message = f'the limit "{limit.name}" has another concurrency or rate in {other}'
                     problems.append(("limit", message, "write the same in both, or rename one"))
+
             for key, message, remedy in problems:
                 path = f"processors.{processor.name}.sockets.{socket.name}.{key}"
                 if not notes.has(path):
@@ -41,6 +43,7 @@ def check_partitions(processors: Sequence[ProcessorSpec], notes: Notes) -> None:
 def _problems(owner: ProcessorSpec, socket: SocketSpec) -> Iterator[_Problem]:
     limit = socket.limit
     debounce = socket.debounce
+
     if limit and not (limit.concurrency or limit.rate):
         yield "limit", "a limit requires `concurrency` or `rate`", "add `concurrency: 1`"
     if limit and limit.rate and limit.rate.scope is RateScope.WORKER:
@@ -49,6 +52,7 @@ def _problems(owner: ProcessorSpec, socket: SocketSpec) -> Iterator[_Problem]:
         yield "limit.concurrency", ON_CANVAS, "limit the sockets of its steps"
     if limit and limit.covers_composition:
         yield from _cover_problems(owner, limit)
+
     if debounce and debounce.longest < debounce.wait:
         yield "debounce.max", "is shorter than `wait`", ""
     if debounce and owner.track is not Track.ALL:

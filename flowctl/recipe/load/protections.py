@@ -30,12 +30,14 @@ def extend_protections(processors: Mapping[str, Values]) -> None:
         for key in _PROTECTIONS
         if by_task and all(key in protections for protections in by_task.values())
     }
+
     rates = {
         task: {"rate": keys["rate"]}
         for values in processors.values()
         for task in by_task
         if "rate" in (keys := values["sockets"].get(name_of(task), {})) and task != OTHER_TASKS
     }
+
     for processor, values in processors.items():
         if processor != BEAT_PROCESSOR:
             _protect(values["sockets"], by_task, rates)

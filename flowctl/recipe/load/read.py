@@ -130,6 +130,7 @@ def _read_map(kind: MapOf, node: Node, path: str, notes: Notes) -> dict[str, Any
     if not isinstance(node, MappingNode):
         notes.add(path, f"expected a mapping, found {name_of(node)}", position=node.position)
         return None
+
     values = {}
     for entry in node.entries:
         inner = _child_path(path, entry.key)
@@ -139,6 +140,7 @@ def _read_map(kind: MapOf, node: Node, path: str, notes: Notes) -> dict[str, Any
         # An invalid name still counts as defined, so that references to it are not reported as
         # well.
         values[key or entry.key] = value
+
     if isinstance(kind.value, Plain):
         return {key: value for key, value in values.items() if value is not None}
     return {key: {} if value is None else value for key, value in values.items()}
@@ -151,6 +153,7 @@ def _read_record(kind: RecordKind, node: Node, path: str, notes: Notes) -> dict[
         hint = f"known keys: {first_of([key.name for key in kind.keys], 12)}"
         notes.add(path, f"expected a mapping, found {name_of(node)}", hint, position=node.position)
         return None
+
     values = _read_keys(kind, node, path, notes)
     for key in kind.keys:
         if key.required and key.name not in values:
@@ -216,10 +219,12 @@ def _read_variant(kind: Variants, node: Node, path: str, notes: Notes) -> dict[s
             path, f"expected a mapping with one of {shapes}; found {actual}", position=node.position
         )
         return None
+
     keys = {entry.key for entry in node.entries}
     for name, record in kind.records:
         if name in keys:
             return _read_record(record, node, path, notes)
+
     shapes = ", ".join(name for name, _ in kind.records)
     notes.add(
         path,

@@ -29,6 +29,7 @@ def schedule_of(options: Mapping[str, Any], payload: str) -> Schedule:
     """Return the schedule for the options of `Task.schedule`, whose types are checked here."""
     if sum(options[name] is not None for name in ("cron", "every", "at")) != 1:
         raise InvalidInput("a schedule needs exactly one of `cron`, `every` and `at`")
+
     at = options["at"].isoformat() if isinstance(options["at"], datetime) else options["at"]
     texts = {"cron": options["cron"], "at": at, "timezone": options["timezone"]}
     for name, text in texts.items():
@@ -36,6 +37,7 @@ def schedule_of(options: Mapping[str, Any], payload: str) -> Schedule:
             raise InvalidInput(f"invalid `{name}`: expected a text, got {text!r:.40}")
     if not isinstance(options["paused"], bool | None):
         raise InvalidInput(f"invalid `paused`: expected a bool, got {options['paused']!r:.40}")
+
     return Schedule(
         **{name: text for name, text in texts.items() if text},
         every=0.0 if options["every"] is None else _interval(options["every"]),
@@ -106,6 +108,7 @@ def checked(schedule: Schedule) -> Schedule:
         raise InvalidInput(
             f'unknown time zone "{schedule.timezone}"', remedy="use a name such as Europe/Berlin"
         )
+
     if schedule.at:
         return replace(schedule, at=_with_offset(schedule))
     if schedule.cron and (why := cron_problem(schedule.cron)):

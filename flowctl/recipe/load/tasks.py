@@ -66,6 +66,7 @@ def _module(processor: ProcessorSpec, notes: Notes, read: Read | None) -> Module
     path = f"processors.{processor.name}.source.{processor.source.kind}"
     if not (text_and_file := text_of(processor.source, read)):
         return None
+
     text, file = text_and_file
     cls = processor.source.module.partition(":")[2]
     try:

@@ -57,6 +57,7 @@ def _list_warnings(spec: NetworkSpec) -> Iterator[str]:
         for plug in declared_spec(spec).plugs
         if plug.gather and plug.target not in waiting
     )
+
     for (generator, target, _), count in lists.items():
         if count > 1:
             yield (
@@ -104,11 +105,13 @@ def _partial_fork(
     for plug in filter(_continues_call, plugs):
         if plug.source != join and plug.target != join:
             feeding[plug.target].add(plug.source)
+
     reached = defaultdict[str, set[str]](set)
     for argument, inbound in arguments.items():
         for plug in filter(_continues_call, inbound):
             for socket in reach(plug.source, feeding):
                 reached[socket].add(argument)
+
     whole = {socket for socket, filled in reached.items() if len(filled) == len(arguments)}
     before = {
         socket: reach(socket, feeding) for socket, filled in reached.items() if len(filled) > 1
@@ -116,6 +119,7 @@ def _partial_fork(
     forks = [socket for socket in sorted(before) if whole.isdisjoint(before[socket])]
     if not forks:
         return None
+
     # The last one is where the branches separate.
     fork = max(forks, key=lambda socket: (len(reached[socket]), len(before[socket])))
     return fork, reached[fork]

@@ -41,6 +41,7 @@ def check_wiring(spec: NetworkSpec, plugs_with_paths: Placed, notes: Notes) -> N
     networks = {processor.name for processor in spec.processors if processor.network}
     ends = (end for _, plug in plugs_with_paths for end in (plug.source, plug.target, plug.gather))
     sockets |= {end: None for end in ends if processor_of(end) in networks}
+
     complete_plugs = [
         (path, plug) for path, plug in plugs_with_paths if _has_ends(path, plug, sockets, notes)
     ]
@@ -59,6 +60,7 @@ def _check_waits(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
         if plug.on_failure and not plug.gather:
             remedy = "add gather, or remove on_failure; `on: error` forwards failures"
             notes.add(f"{path}.on_failure", "on_failure needs gather", remedy)
+
         if (
             plug.gather
             and (join := joins.get(SocketName(plug.target)))
@@ -156,6 +158,7 @@ def _check_queues(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
             owners[queue] = owners[dead_queue(queue)] = (
                 f"socket {socket_name(processor.name, socket.name)}"
             )
+
     # The queues and the plugs so far. A plug that occurs twice is left to `_check_repeats`.
     edges = set()
     for path, plug in placed:

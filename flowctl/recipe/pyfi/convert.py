@@ -82,10 +82,12 @@ def _values(draft: ConversionDraft, network: Section) -> Values:
     for name, section in network.sections("processors"):
         processor, concurrency = add_processor(draft, name, section)
         draft.processors[processor]["concurrency"] = concurrency
+
     agents, deployments = place(draft, network)
     scheduler = network.section("scheduler")
     strategy = scheduler.text("strategy").lower() or "balanced"
     scheduler.close({"name": "every scheduler serves all networks"})
+
     values = {
         "network": draft.network,
         "strategy": strategy,
@@ -113,6 +115,7 @@ def _validate(values: Values, draft: ConversionDraft, notes: Notes, source: str)
     check(built.spec, recipe_notes, plug_paths=built.plug_paths)
     if not recipe_notes.problems:
         return built.spec
+
     earlier_problems = len(notes.problems)
     for problem in recipe_notes.problems:
         path = problem.path

@@ -105,6 +105,7 @@ def _deployments(processor: str, values: Values, shares: list[_Share]) -> Values
     elif len(shares) == 1 and not shares[0].deployment:
         values |= {"concurrency": total, "host": shares[0].agent}
         return {}
+
     return {
         share.deployment or f"{processor}.{share.agent}": {
             "processor": processor,

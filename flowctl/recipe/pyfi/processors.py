@@ -65,16 +65,20 @@ def _source(draft: ConversionDraft, path: str, section: Section) -> Values:
     module = section.text("module")
     branch = section.text("branch")
     commit = section.text("commit")
+
     if not address:
         note = "PYFI imported an installed module; write the folder or repository that contains it"
         draft.comments.above(f"{path}.source", note)
         return {"path": ".", "module": module}
+
     if not any("git" in values["source"] for values in draft.processors.values()):
         draft.comments.above(f"{path}.source", _PACKAGES)
+
     keys = git_source(address)
     if urlsplit(address).netloc not in keys["git"]:
         remedy = "use SSH keys or a git credential helper"
         section.note("gitrepo", "the password in the address was left out", remedy)
+
     pinned = {"ref": commit or branch} if commit or branch else {}
     return {**keys, **pinned, "module": module}
 
@@ -134,6 +138,7 @@ def _add_socket(
     short = valid_name(name.rpartition(".")[2], sockets)
     path = f"processors.{processor}.sockets.{short}"
     draft.origins[path] = section.path
+
     function.flag("arguments", default=True)  # flowctl always reads them from the code
     is_zip = function.flag("resetonexecute", default=True)
     sockets[short] = {
@@ -142,10 +147,12 @@ def _add_socket(
         **_schedule(draft, path, section, beat=beat),
         **draft.queue(path, section, socket_queue(draft.network, processor, short)),
     }
+
     if name in draft.sockets:
         other = draft.sockets[name]
         section.note("", f'there is another socket "{name}"', f"its plugs belong to {other}")
     draft.sockets.setdefault(name, socket_name(processor, short))
+
     for part in (function, task, section):
         part.close(_SOCKET)
 

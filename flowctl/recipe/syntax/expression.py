@@ -54,6 +54,7 @@ def read(text: str, *, has_short_names: bool = False) -> Node:
     """
     if len(text) > _LONGEST:
         raise InvalidInput("this canvas is too long for one line", remedy="build it in Python")
+
     quoted, quotes = _quote_names(text.replace("\n", " ").strip())
     try:
         program = _read_node(ast.parse(quoted, mode="eval").body)
@@ -62,6 +63,7 @@ def read(text: str, *, has_short_names: bool = False) -> Node:
         where = f", at character {offset - sum(at < offset for at in quotes)}" if offset else ""
         message = getattr(error, "msg", None) or str(error)
         raise InvalidInput(f"invalid canvas: {message}{where}", remedy=_REMEDY) from error
+
     for _, node in () if has_short_names else nodes(program):
         if isinstance(node, Step) and not has_socket(node.socket):
             message = f"invalid canvas: {node.socket} is not a socket: write processor.socket"
@@ -161,6 +163,7 @@ def _read_value(expression: ast.expr) -> Any:
             _read_key(k, expression): _read_value(v)
             for k, v in zip(expression.keys, expression.values, strict=True)
         }
+
     try:
         value = ast.literal_eval(expression)
     except ValueError:

@@ -259,6 +259,7 @@ def _signature(node: _Def, lines: Sequence[str], skipped: int) -> str:
     parameters = [_parameter(*pair, lines) for pair in zip(placed, defaults, strict=True)][skipped:]
     if (only_placed := len(spec.posonlyargs) - skipped) > 0:
         parameters.insert(only_placed, "/")
+
     if spec.vararg:
         parameters.append(f"*{_parameter(spec.vararg, None, lines)}")
     elif spec.kwonlyargs:
@@ -268,6 +269,7 @@ def _signature(node: _Def, lines: Sequence[str], skipped: int) -> str:
     ]
     if spec.kwarg:
         parameters.append(f"**{_parameter(spec.kwarg, None, lines)}")
+
     result = f" -> {_source_code(node.returns, lines)}" if node.returns else ""
     return f"({', '.join(parameters)}){result}"
 
@@ -296,12 +298,14 @@ def _arguments(spec: ast.arguments, skipped: int) -> tuple[Argument, ...]:
     plain = len(placed) - len(spec.defaults)
     rows = [(name, kind, index >= plain) for index, (name, kind) in enumerate(placed)]
     rows = rows[skipped:]
+
     if spec.vararg:
         rows.append((spec.vararg.arg, "VAR_POSITIONAL", False))
     for parameter, default in zip(spec.kwonlyargs, spec.kw_defaults, strict=True):
         rows.append((parameter.arg, "KEYWORD_ONLY", default is not None))
     if spec.kwarg:
         rows.append((spec.kwarg.arg, "VAR_KEYWORD", False))
+
     return tuple(
         Argument(name=name, position=position, kind=kind, has_default=has_default)
         for position, (name, kind, has_default) in enumerate(rows)

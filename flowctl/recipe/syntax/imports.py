@@ -29,6 +29,7 @@ def foreign_packages(
     pending = [module]
     visited = set[str]()
     foreign = set[str]()
+
     while pending and len(visited) < _MOST_MODULES:
         name = pending.pop()
         top = name.partition(".")[0]
@@ -37,9 +38,11 @@ def foreign_packages(
         if not is_own(top):
             foreign.add(top)
             continue
+
         visited.add(name)
         pending += _imported_modules(read(name) or "", name)
         pending.append(name.rpartition(".")[0] or name)
+
     return sorted(foreign)
 
 

@@ -106,6 +106,7 @@ def local_package(text: str) -> LocalPackage | None:
     """
     before = named[0] if (named := _NAMED.match(text)) else ""
     rest = text[len(before) :]
+
     if rest.startswith("file:"):
         url, space, after = rest.partition(" ")
         path, mark, fragment = url.removesuffix(";").partition("#")
@@ -115,6 +116,7 @@ def local_package(text: str) -> LocalPackage | None:
             return None
         semicolon = ";" if url.endswith(";") else ""
         return LocalPackage(before, path, mark + fragment + semicolon + space + after)
+
     end = _AFTER_PATH.search(rest)
     assert end is not None
     path = rest[: end.start()]

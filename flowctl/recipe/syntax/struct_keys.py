@@ -77,6 +77,7 @@ def _key_of(field: DeclaredField) -> Key:
 def _kind_of(field: DeclaredField) -> Kind:
     names = field.key.format.upper().split()
     formats: list[Plain] = [getattr(scalars, name) for name in names]
+
     if get_origin(field.type) is tuple:
         return ListOf(*formats)
     if get_origin(field.type) is dict:
