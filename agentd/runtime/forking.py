@@ -56,6 +56,7 @@ class Forker:
 
     def fork(self, token: str, descriptors: list[int]) -> dict[str, Any] | None:
         """Return the head of FORKED, or None in the new executor."""
+        # Collected here, so that all executors get it with the fork.
         _ = self.inherited
         flush(*frozen_files)  # else each executor would write their buffers
         opened = list(descriptors)

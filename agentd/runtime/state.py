@@ -76,6 +76,7 @@ class State:
         self._folder = ""
         with suppress(OSError):  # the folder was removed
             self._folder = os.getcwd()
+        # `umask` returns the mask only when it sets another one.
         self._mask = umask(0o077)
         umask(self._mask)
 

@@ -220,6 +220,7 @@ class AssignmentWatcher:
             reports = self._control.store.worker_reports
             reports.report_plugs(self._cancellations.confirmation, *_plugs_and_pauses(assignment))
 
+        # Last, so that the next tick reads the assignment again after an error.
         self._assignment = assignment
         self._revision = revision
         self._assignment_read_at = now

@@ -139,6 +139,7 @@ class _CancelledCalls:
             handlers = ([sent for sent in page if HANDLER_MARK in sent.canvas] for page in pages)
             unrun_calls.end_cancelled(control, queue, handlers)
 
+        # Last, so that the search is repeated after an error.
         self._search_at = inf
 
 

@@ -252,6 +252,7 @@ class Writer(FileUser):
                     self._doing.error = BrokerUnavailable(f"embedded broker {self._path} is busy")
             self._doing = None
 
+            # `reserve_messages` chooses queues by their counters, and changes these again.
             tx.flush()
             self.reserve_messages(tx)
             tx.flush()
