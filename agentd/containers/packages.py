@@ -75,9 +75,11 @@ class _Runner:
             for name, value in host.items()
             if name.startswith(_PASSED) or name.lower() in PROXIES
         }
+
         variables = {**passed, **settings, **more}
         engine = self.image.engine
         command = self._command(program, list(variables), [*files, *self._local()], cwd)
+
         try:
             return run_for_build(
                 engine,
@@ -108,6 +110,7 @@ class _Runner:
         user = "0" if is_podman else f"{os.getuid()}:{os.getgid()}"
         # Code without a network needs its packages all the same.
         network = "" if self.container.network == "none" else self.container.network
+
         return run_command(
             self.image.engine,
             self.image.id,

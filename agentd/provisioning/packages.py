@@ -126,11 +126,13 @@ class CodePackages:
         project = Project(
             self._checkout, dependencies, normal(source.extras), normal(source.groups), allowed
         )
+
         variables = self._variables(
             dependencies, located, is_needed=bool(located) or project.needs_tool
         )
         if allowed:
             self._check_allowed(dependencies, variables, allowed)
+
         for line in (
             *dependencies.warnings,
             dependencies.outdated,
@@ -138,6 +140,7 @@ class CodePackages:
         ):
             if line:
                 self._log.write(line)
+
         # Without these parts the keys equal those of earlier releases: existing builds stay valid.
         inputs: list[object] = list(filter(None, map(package_digest, lines)))
         if project.needs_tool or dependencies.imported or (located and dependencies.uv_folder):
@@ -147,6 +150,7 @@ class CodePackages:
         owner = self._network if variables.has_login else ""
         if owner:
             inputs.append(owner)
+
         folders = (inside(self._checkout, folder, self._log) for folder in dependencies.folders)
         paths = [*self._code.paths, *(str(path) for path in folders if path.is_dir())]
         return Packages(
@@ -162,6 +166,7 @@ class CodePackages:
             variables = BuildVariables(self._read_variables if is_needed else no_variables, lines)
         except (Refused, Misconfigured) as error:
             raise BuildFailed(error.message, remedy=error.remedy) from error
+
         named = (
             *located,
             *dependencies.requirements,
@@ -171,6 +176,7 @@ class CodePackages:
         words = " ".join([*named, *tool_environment().values()]).split()
         self._log.hide([secret for word in words if "://" in word for secret in passwords(word)])
         self._log.hide(list(variables.secrets()))
+
         for name in variables.missing():
             self._log.write(
                 f"the requirements refer to {name}, which is not in `env` or `env_file`"
@@ -212,12 +218,15 @@ class CodePackages:
         place = inside(self._checkout, path, self._log)
         if not place.exists():
             raise BuildFailed(f'dependencies: there is no "{path}", or it is not uploaded')
+
         if place.is_file():
             yield place.read_bytes()
             return
+
         files = (place / name for name in _DECLARATIONS)
         declarations = b"\0".join(file.read_bytes() for file in files if file.is_file())
         yield declarations
+
         is_imported = Path(dependencies.home).is_relative_to(path)
         for file in _source_files(place, skipped=BUILD_FOLDERS):
             if _lists_packages(file.relative_to(place), declarations):

@@ -76,8 +76,10 @@ class State:
         self._folder = ""
         with suppress(OSError):  # the folder was removed
             self._folder = os.getcwd()
+        # `umask` returns the mask only when it sets another one.
         self._mask = umask(0o077)
         umask(self._mask)
+
         self._environ = os.environ
         self._variables = dict(_bytes(os.environ))
         self._handlers = list(map(getsignal, _SIGNALS))
@@ -99,6 +101,7 @@ class State:
             or perf_counter() >= self._due
         ):
             self._restore_noted()
+
         if (sys.stdin, sys.stdout, sys.stderr) != self._streams:
             flush(sys.stdout, sys.stderr)
             sys.stdin, sys.stdout, sys.stderr = self._streams
@@ -129,6 +132,7 @@ class State:
         except BaseException:  # of a signal handler
             State.present = None
             raise
+
         self._due = perf_counter() + INTERVAL
 
     def _restore_handlers(self) -> None:

@@ -20,7 +20,7 @@ from starlette.responses import Response, StreamingResponse
 
 from flowctl.api import inputs
 from flowctl.api.access import Limits, body_of, call_id_of, check, check_socket, token_of
-from flowctl.api.documents import json_response
+from flowctl.api.documents import json_response, with_warnings
 from flowctl.api.problems import RejectedInput, response_of, result_address
 from flowctl.api.reading import scope_control
 from flowctl.api.streams import END, EVENT_STREAM, Streams, start_of
@@ -91,7 +91,7 @@ class CallHandlers:
         warnings: list[str] = []
         with send_warnings.shown_by(warnings.append):
             response = await self._call(request)
-        return _with_warnings(response, warnings)
+        return with_warnings(response, warnings)
 
     async def _call(self, request: Request) -> Response:
         preference = request.headers.get("prefer", "")
@@ -121,8 +121,10 @@ class CallHandlers:
             payloads = calls.with_checked_references(
                 self._session.control.limit_to(token), payloads
             )
+
             if is_async:
                 return PendingCall(calls.send(self._session.control, socket, payloads, options))
+
             requester = self._session.requester
             if is_stream(socket) and _accepts_events(request):
                 start = start_of(request)
@@ -222,6 +224,7 @@ class CallHandlers:
             token = token_of(self._session, request)
             if token.role is Role.METRICS:  # refused here; a `caller` lacks READ too, but may go on
                 check(token, Right.READ, next(iter(token.networks), ""))
+
             control = self._session.control
             try:
                 call = calls.find(control, call_id)
@@ -233,6 +236,7 @@ class CallHandlers:
                     missing.refuse_unknown(control)
                     missing.outcome(control)  # only for its error: the token may not see the call
                 return answer
+
             _check_record(control, token, call)
             return RecordedCall(call.id).poll(control)
 
@@ -270,6 +274,7 @@ class CallHandlers:
     def _summary(self, token: Token, call_id: CallId) -> RunSummary:
         control = self._session.control
         limited = control.limit_to(token)
+
         try:
             call = calls.find(control, call_id)
         except NotFound:
@@ -277,9 +282,11 @@ class CallHandlers:
         else:
             _check_record(control, token, call)
             may_read = True
+
         if may_read:
             with suppress(NotFound):
                 return run_summaries.read(limited, call_id)
+
         summary = run_summaries.without_record(limited, call_id)
         if not summary.has_ended:
             self._missing(call_id).refuse_unknown(control)
@@ -337,12 +344,14 @@ class CallHandlers:
             token = token_of(self._session, request)
             query = request.query_params
             check(token, Right.SEND, next(iter(token.networks), ""))
+
             # To ignore a filter would cancel too much.
             if query.keys() - {"tag", "network", "only_tagged", "force"}:
                 raise InvalidInput(
                     "runs are cancelled only by `tag` and `network`",
                     remedy="remove the other parameters",
                 )
+
             control = scope_control(self._session.control, token, query.get("network", ""))
             return tagged_cancellations.cancel(
                 control.for_user("api"),
@@ -360,7 +369,7 @@ class CallHandlers:
             {"version": VERSION, "kind": "cancelled runs", "items": builtin(cancelled_runs)},
             status=status,
         )
-        return _with_warnings(response, warnings)
+        return with_warnings(response, warnings)
 
 
 async def _in_send_thread(step: Callable[[], T]) -> T:
@@ -398,28 +407,24 @@ def _options(request: Request, token: Token) -> SendOptions:
     headers = request.headers
     given_key = headers.get(_KEY)
     key = f"{token.name} {given_key}" if given_key else ""
+
     restart_failed = headers.get("flowctl-restart-failed", "false")
     if restart_failed not in ("true", "false"):
         raise InvalidInput("invalid value of Flowctl-Restart-Failed", remedy="write true or false")
+
     options = SendOptions(
         key=key,
         traceparent=headers.get("traceparent", "")[:_TRACEPARENT],
         restart_failed=restart_failed == "true",
     )
+
     tags = request.query_params.getlist("tag")
     # A search cannot derive the call from the key without the name of the token.
     if given_key:
         tags.append(f"{_KEY}={canonical(given_key)}")
     options = options.with_tags(tags or None)
+
     return options.with_urgency(headers.get("flowctl-priority", ""), headers.get("flowctl-expires"))
-
-
-def _with_warnings(response: Response, warnings: list[str]) -> Response:
-    for warning in warnings:
-        # A warning may quote the reason of a lock, and a header is one line of ASCII.
-        line = " ".join(warning.split()).encode("ascii", "backslashreplace").decode()
-        response.headers.append("Flowctl-Warning", line)
-    return response
 
 
 def _accepts_events(request: Request) -> bool:

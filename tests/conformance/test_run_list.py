@@ -12,8 +12,9 @@ from flowctl.errors import InvalidInput, Refused
 from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.run_folding import Unfolding
-from flowctl.model.calls.run_queries import RunFilter, WaitKind
+from flowctl.model.calls.run_queries import RunFilter
 from flowctl.model.calls.runs import OpenCalls, RunState, RunStatus
+from flowctl.model.calls.wait_reasons import WaitKind
 from flowctl.output.presenters import kinds
 from flowctl.output.presenters.selection import Selection
 from flowctl.output.render.basics.lines import line
@@ -145,7 +146,7 @@ def test_a_long_run_does_not_hide_the_older_ones(
     long = work.map(["one"] * 20).send()
     table = kinds.page(flow._control, "run")
     assert table.names == (long.id, older.id)
-    assert table.footer.startswith("older runs were not searched")
+    assert table.cuts[0].note.startswith("older runs were not searched")
 
 
 def test_a_decision_counts_more_than_a_retry() -> None:

@@ -76,6 +76,7 @@ def differences(sent: Any, arrived: Any, path: str = "", field: Any = None) -> I
     """
     if sent is arrived or (is_equal(sent, arrived) and not _may_ignore_fields(sent)):
         return
+
     sent, arrived = _paired(sent, arrived)
     sent_parts = _parts(sent)
     arrived_parts = _parts(arrived)
@@ -89,8 +90,10 @@ def differences(sent: Any, arrived: Any, path: str = "", field: Any = None) -> I
     ):
         yield Difference(path, sent, arrived, field)
         return
+
     if type(sent) is not type(arrived) and field_names(type(arrived)):
         yield Difference(path, sent, arrived, field)
+
     fields = model_fields(type(sent))
     for step, part in sent_parts.items():
         name = step[1:]
@@ -174,18 +177,21 @@ def is_equal(sent: Any, arrived: Any) -> bool:
         # In a repeated hour, times of different zones are never equal.
         are_aware = sent.tzinfo is not None and arrived.tzinfo is not None
         return are_aware and sent.astimezone(timezone.utc) == arrived.astimezone(timezone.utc)
+
     if (
         type(sent) is type(arrived)
         and hasattr(type(sent), "__array__")
         and len(getattr(sent, "shape", ())) > 0
     ):
         return _have_same_cells(sent, arrived)
+
     try:
         if sent == arrived:
             return True
         is_nan = sent != sent and arrived != arrived
     except (ValueError, TypeError, ArithmeticError):  # arrays have no truth value
         return _are_opaque(sent, arrived)
+
     has_equality = any("__eq__" in vars(cls) for cls in type(sent).__mro__[:-1])
     return _are_opaque(sent, arrived) and (is_nan or not has_equality)
 

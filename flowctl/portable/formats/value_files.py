@@ -78,18 +78,26 @@ class ValueWriter:
 
         Small members of an object stay, for the cockpit and for keys such as `limit`.
         """
-        if isinstance(value, dict) and len(value) <= _MOST_MEMBERS and depth < 3:
-            texts = self._members(value)
-            large = {key: text for key, text in texts.items() if len(text) > SMALL}
-            rest = len(body) - sum(map(len, large.values()))
-            # What stays may take a quarter of `LARGE`, divided by 16 for each level of nesting.
-            if 0 < len(large) <= _MOST_STORED_MEMBERS and rest <= LARGE // 4 >> 4 * depth:
-                stored = {key: self._shrink(value[key], large[key], depth + 1) for key in large}
-                return {**value, **stored}
+        if large := self.separate_members(value, body, depth):
+            stored = {key: self._shrink(value[key], large[key], depth + 1) for key in large}
+            return {**value, **stored}
+
         value_id, file = self._create()
         with file:
             file.write(body)
         return json_reference(value_id, body, len(value))
+
+    def separate_members(self, value: Any, body: bytes, depth: int = 0) -> dict[Any, bytes]:
+        """Return the JSON of the members of a large value to store; none if it is stored whole."""
+        if not isinstance(value, dict) or len(value) > _MOST_MEMBERS or depth >= 3:
+            return {}
+
+        large = {key: text for key, text in self._members(value).items() if len(text) > SMALL}
+        rest = len(body) - sum(map(len, large.values()))
+
+        # What stays may take a quarter of `LARGE`, divided by 16 for each level of nesting.
+        is_enough = len(large) <= _MOST_STORED_MEMBERS and rest <= LARGE // 4 >> 4 * depth
+        return large if is_enough else {}
 
     def _members(self, value: dict[Any, Any]) -> dict[Any, bytes]:
         """Return the JSON of each member; none if one has NaN, as a result of Celery may."""
@@ -109,17 +117,20 @@ class ValueWriter:
         kind = _require_format(value)
         is_small = not self._folder or _is_small(value)
         value_id, file = ("", io.BytesIO()) if is_small else self._create()
+
         with file:
             try:
                 is_written = isinstance(value, Snapshot)
                 facts = value.write(file) if is_written else FORMATS[kind].write(value, file)
             except (ImportError, RuntimeError) as error:  # such as a type that Arrow lacks
                 raise ValueError(f"a {kind} cannot be written: {error}") from error
+
             size = file.seek(0, os.SEEK_END)
             if value_id and size > SMALL:
                 return {KEY: value_id, "type": kind, "size": size, **facts}
             file.seek(0)
             data = base64.b64encode(file.read()).decode()
+
         if value_id:
             os.unlink(self._paths.pop())
         return {KEY: "", "type": kind, "size": size, **facts, "data": data}

@@ -32,7 +32,7 @@ from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import encode, micros, moment
 from flowctl.state.db.rows import count, delete, select, update, within
 from flowctl.state.db.tables import SocketRow, columns
-from flowctl.state.db.traffic_tables import CallRow, HeldCallRow
+from flowctl.state.db.traffic_tables import CallRow, DecisionRow, HeldCallRow
 from flowctl.state.networks.canvas_deletion import IS_KEPT
 from flowctl.state.networks.removal import detach_held_calls
 
@@ -105,8 +105,10 @@ class HeldCalls(Repository):
         keys = [row.socket, row.reason]
         if by_partition:
             keys.append(row.partition)
+
         groups = row.select(number, fn.MIN(row.since).coerce(False), *keys)
         groups = groups.where(*_selection(query)).group_by(*keys)
+
         return [
             HeldCount(
                 socket=socket_queue,
@@ -175,9 +177,11 @@ class HeldCalls(Repository):
         row = HeldCallRow
         now = micros(database.clock.now())
         lock_held(database, [socket])
+
         of_socket = row.socket == socket
         is_lost = row.lease.not_in(leased_ids(database))
         update(database, row, [of_socket, row.reason == RUNNING, is_lost], reason=HoldReason.FAIR)
+
         released = []
         if must_leave:
             leaving = [of_socket, _IS_HELD, is_confirmed(row.call_id)]
@@ -187,6 +191,7 @@ class HeldCalls(Repository):
                 leaving.append(row.limit_partition.not_in(waiting))
             first = select(database, [row.call_id], *leaving, order=[row.seq], limit=_MOST_RELEASED)
             released = release_held(database, [id_ for (id_,) in first])
+
         # The others pass their places to the calls of sockets that share the limit, or remember a
         # rate.
         is_spent = row.reason == ENDED, row.next_start <= now, SQL(f"NOT ({IS_KEPT})")
@@ -208,6 +213,9 @@ def _selection(query: HeldQuery) -> list[Any]:
         where.append(row.call_id.in_(sorted(query.ids)))
     if query.due_before:
         where.append(row.due_at <= query.due_before)
+    if query.is_undecided:
+        decision = DecisionRow.select(SQL("1")).where(DecisionRow.call_id == row.call_id)
+        where.append(~fn.EXISTS(decision))
     if query.reason in UNTIL_DECIDED:  # nobody can decide at a removed socket
         where.append(row.socket.in_(SocketRow.select(SocketRow.queue)))
     if query.run_id:
@@ -305,10 +313,12 @@ def release_held(
         if message.id in in_time:
             message = structs.replace(message, expires=None)
         back.append(Outgoing(queue=target or call.queue, message=message))
+
     if is_decided:
         back = [outgoing.as_repeat() for outgoing in back]
     else:
         _withdraw_approvals(database, calls)
+
     if target == NO_QUEUE:
         return put_back(database, back)
     if target is not None:

@@ -21,11 +21,11 @@ from flowctl.model.calls.call_events import AS_NEW_CALL, AWAITED
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.cancellation_keys import Cancellable, Recipient
 from flowctl.model.calls.canvas import node_id
-from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import OMITTED, REMOVED, Outgoing
 from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.calls.pointers import is_in_caught_part, read_pointer
 from flowctl.model.calls.runs import OF_OPEN_RECORD, OpenCalls, RunState, RunStatus, SentCall
+from flowctl.model.calls.wait_reasons import STATUS_OF_HELD
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.stored_schedules import id_in
 from flowctl.model.states import TERMINAL, CallStatus
@@ -122,14 +122,6 @@ _OPEN_CALLS_PER_SCHEDULE = 50
 _NO_LIMIT = 2**62
 FEW_OPEN_CALLS = 1000
 """Below this number, the open runs of a schedule are found from the open calls of all runs."""
-
-_STATUS_OF_HELD: dict[str, RunStatus] = {
-    HoldReason.APPROVAL: RunStatus.APPROVAL,
-    HoldReason.EVENT: RunStatus.EVENT,
-    HoldReason.KEPT: RunStatus.KEPT,
-    HoldReason.RETRY: RunStatus.RETRYING,
-    "running": RunStatus.RUNNING,
-}
 
 
 class _Unsuccessful(NamedTuple):
@@ -267,6 +259,7 @@ class Runs(Repository):
         most = len(names) * _OPEN_CALLS_PER_SCHEDULE
         if most <= FEW_OPEN_CALLS:
             return {name: self.open_scheduled(name, newest) for name in names}
+
         database = self.database.unlimited
         opened = look_up(database, _OPEN_RUNS, [(most,)])
         if len(opened) >= most:
@@ -275,6 +268,7 @@ class Runs(Repository):
             opened = look_up(
                 database, "SELECT call_id, socket FROM fire WHERE call_id = {0}", run_ids
             )
+
         previous = PreviousRuns(self.database)
         found = {name: [] if id_in(name) else previous.last_scheduled(name) for name in names}
         for run_id, name in dict.fromkeys(map(tuple, opened)):
@@ -345,9 +339,11 @@ class _StateReader:
             if is_composition:
                 counts["compositions"] += count
                 continue
+
             status = refine(OF_OPEN_RECORD[CallStatus(recorded)], held_for, has_timer=has_timer)
             if is_decided:  # it stays held until the scheduler releases it
                 status = RunStatus.QUEUED
+
             is_delayed_send = status is RunStatus.DELAYED and bool(is_sent_by_task)
             calls = OpenCalls(
                 status=status,
@@ -390,11 +386,13 @@ class _StateReader:
         unsuccessful = [
             _Unsuccessful(*row) for row in look_up(self._database, _UNSUCCESSFUL, run_keys)
         ]
+
         ids = [(call.id,) for call in unsuccessful]
         retries = set(look_up(self._database, _RETRIES, ids))
         events = look_up(self._database, _EVENTS, ids)
         # A retry that is queued, untracked or deleted has no record, but the failure has an event.
         sent_again = {call_id for call_id, action, _ in events if action != AWAITED}
+
         # The event has the time at which its call ended, so that of an earlier failure is ignored.
         awaited_ends = {(call_id, at) for call_id, action, at in events if action == AWAITED}
         awaited = [call for call in unsuccessful if (call.id, call.finished_at) in awaited_ends]
@@ -402,6 +400,7 @@ class _StateReader:
         for call in awaited:
             if call.id not in cancelled:
                 self._awaited[call.run_id].append(call.id)
+
         for call in unsuccessful:
             if not (call.is_caught or call.ends_with_composition):
                 self._with_other_losses.add(call.run_id)
@@ -444,6 +443,7 @@ class _StateReader:
             unrecorded=counts["unrecorded"],
             awaited=tuple(sorted(self._awaited[run_id])),
         )
+
         if run_id in self._failed_with_step and state.status is RunStatus.DONE:
             return structs.replace(state, failed=1)  # the record of that step was deleted
         return state
@@ -452,7 +452,7 @@ class _StateReader:
 def refine(status: RunStatus, held_for: str | None, *, has_timer: bool) -> RunStatus:
     """Return the status of open calls whose messages may be held or delayed."""
     if held_for and status is not RunStatus.RUNNING:
-        return _STATUS_OF_HELD.get(held_for, RunStatus.HELD)
+        return STATUS_OF_HELD.get(held_for, RunStatus.HELD)
     return RunStatus.DELAYED if has_timer and status is RunStatus.QUEUED else status
 
 
@@ -474,26 +474,31 @@ def _visible_state(run_id: RunId, records: Sequence[Row]) -> RunState:
     unseen_outputs = 0
     caught = 0
     broken = _broken_compositions(records)
+
     for call_id, network, socket, recorded, outputs, fails_with_step, parent, canvas in records:
         status = CallStatus(recorded)
         if status in (CallStatus.FAILED, CallStatus.CANCELLED) and is_in_caught_part(canvas):
             caught += has_socket(socket) and not fails_with_step
         else:
             statuses[status] += 1
+
         if call_id not in broken:
             unseen_outputs += outputs
         if parent and parent not in broken:
             unseen_outputs -= 1
+
         queue = queue_of(network, socket)
         if status not in TERMINAL:
             waits.append(
                 OpenCalls(status=OF_OPEN_RECORD[status], queue=queue, count=1, call=call_id)
             )
+
     if unseen_outputs > 0:
         unseen = OpenCalls(
             status=RunStatus.UNKNOWN, queue=NO_QUEUE, count=unseen_outputs, call=CallId("")
         )
         waits.append(unseen)
+
     return RunState(
         id=run_id,
         finished=statuses[CallStatus.FINISHED],

@@ -17,6 +17,7 @@ from peewee import fn
 
 from flowctl.errors import NotFound
 from flowctl.model.addresses import QueueName
+from flowctl.model.cluster.charts import ReleaseMark
 from flowctl.model.cluster.journal import (
     RECIPE_KINDS,
     DesiredState,
@@ -219,6 +220,12 @@ class Journal(Repository):
         return self._entries(JournalRow.network == network, has_commit, limit=None)[::-1]
 
     @reading
+    def release_marks(self, network: str, since: datetime) -> tuple[ReleaseMark, ...]:
+        """Return when a network, or any, got its versions since a moment, oldest first."""
+        where = JournalRow.at >= since, JournalRow.version > 0, *within(JournalRow, network=network)
+        return tuple(load(self.database, ReleaseMark, JournalRow, *where, order=(JournalRow.at,)))
+
+    @reading
     def live_checkout(self, network: str) -> Checkout | None:
         """Return the git commit that a network runs; None if it is unknown."""
         return version_commits.live(self.database, network)
@@ -316,6 +323,7 @@ class Journal(Repository):
         if 0 < len(names) < READ_ALL_FROM:
             inside.append(ProcessorRow.name.in_(list(names)))
             replaced.append(TaskRow.processor.in_(list(names)))
+
         processors = load(self.database, Processor, ProcessorRow, *inside)
         return DesiredState(
             spec=NetworkSpec(name=network),
@@ -335,21 +343,25 @@ class Journal(Repository):
         lock_desired_state(self.database)
         columns = [ProcessorRow.name, ProcessorRow.requested_status]
         held = dict(select(self.database, columns, *exactly(ProcessorRow, network=network)))
+
         requested = {
             name: status
             for name, status in desired.requested.items()
             if held.get(name, Desired.REMOVED) not in (Desired.REMOVED, status)
         }
+
         gates = dict(desired.gates.items() - present.gates.items())
         stale = [task for task in present.code if task not in desired.code]
         fresh = [task for task in desired.code if task not in present.code]
         if not (requested or gates or stale or fresh or desired.locks != present.locks):
             return
+
         for name, status in requested.items():
             request_processor(self.database, network, name, status)
         for name, gate in gates.items():
             where = exactly(ProcessorRow, network=network, name=name)
             update(self.database, ProcessorRow, where, closed=gate == "closed")
+
         self._restore_code(network, stale, fresh)
         replace_locks(self.database, present.locks, desired.locks)
         bump_revision(self.database, network)

@@ -62,6 +62,7 @@ def rename_network(database: Database, old: str, new: str) -> None:
     """
     networks = set()
     mentions = _SPEC.contains(f'"network":"{old}"')
+
     for user, name, spec in select(database.unlimited, _FIELDS, mentions):
         if spec.network == old:
             changed = replace(spec, network=new)
@@ -70,9 +71,11 @@ def rename_network(database: Database, old: str, new: str) -> None:
             changed = replace(spec, original=replace(spec.original, network=new))
         else:
             continue
+
         _refuse_hidden(database, user, old)
         _write(database, user, name, changed)
         networks.add(user)
+
     for user in sorted(networks):
         bump_revision(database, user)
 
@@ -82,6 +85,7 @@ def copies(database: Database, network: str, old: str, new: str) -> list[Renamed
     is_copy = _SPEC.contains('"original":{')
     rows = select(database.unlimited, _FIELDS, is_copy, order=_FIELDS[:2])
     known = [(user, name, spec.original) for user, name, spec in rows if spec.original]
+
     renamed_copies: list[RenamedCopy] = []
     renamed = [(network, old, new)]
     for renamed_in, was, becomes in renamed:  # copies of copies are appended
@@ -92,6 +96,7 @@ def copies(database: Database, network: str, old: str, new: str) -> list[Renamed
                 original = replace(former, name=becomes)
             else:
                 continue
+
             copy = RenamedCopy(
                 network=user,
                 old=name,
@@ -101,6 +106,7 @@ def copies(database: Database, network: str, old: str, new: str) -> list[Renamed
             )
             renamed_copies.append(copy)
             renamed.append((user, name, copy.new))
+
     return renamed_copies
 
 

@@ -64,22 +64,19 @@ def approvals(
     pending: Sequence[Approval],
     now: datetime,
     *,
-    page: int = 1,
-    is_cut: bool = False,
     refusals: Mapping[str, str] = {},
 ) -> Table:
     """Return the table of approvals; its documents have the whole values.
 
     `refusals` has the reasons why the user cannot decide, by network.
     """
-    shown = f"the oldest {len(pending):,}" if page == 1 else f"page {page}"
-    notes = [f"{shown}; --page {page + 1} lists the next"] if is_cut else []
-    notes += [f"you cannot decide in {network}: {why}" for network, why in refusals.items()]
+    notes = [f"you cannot decide in {network}: {why}" for network, why in refusals.items()]
     has_tags = any(approval.tags for approval in pending)
     fields = [
         structs.replace(field, wide=not has_tags) if field.key == "tags" else field
         for field in _FIELDS
     ]
+
     summaries = summarize({approval.id: approval.value for approval in pending})
     fields.append(
         Field(
@@ -89,6 +86,7 @@ def approvals(
             fills=True,
         )
     )
+
     return build("approvals", fields, pending, now, name=attrgetter("id"), footer="\n".join(notes))
 
 
@@ -151,15 +149,18 @@ def preview_lines(approval: Approval, refusal: str, width: int, height: int) -> 
         line((approval.socket, Tone.NAME), "  ", right, (f"  {tags}", Tone.NOTE)), width
     )
     head = head[:2]
+
     room = height - len(head)
     full_text = value_text(approval.value)
     beginning = full_text[: 4 * width * height]  # wrapping is slow, and indentation may be dropped
     texts = beginning.expandtabs(4).split("\n")
     rows = [row for text in texts for row in wrap_words(line(text), width)]
+
     if len(rows) > room:
         rows = wrap_words(line(" ".join(text.strip() for text in texts)), width)
     if len(rows) > room or beginning != full_text:
         rows = [*rows[: room - 1], line(("… the value continues; open it to read all", Tone.WARN))]
+
     return [*head, *rows]
 
 

@@ -17,9 +17,10 @@ from typing import NamedTuple
 from flowctl.base.text.formatting import duration, plural, printable
 from flowctl.model.calls.run_folding import FoldedRow, Folding, Unfolding
 from flowctl.model.calls.run_nodes import NodeKind, RunNode, RunRecords, TracedRun
-from flowctl.model.calls.run_periods import Activity, Period, Share, deciding_path, shares
+from flowctl.model.calls.run_periods import Period, Share, deciding_path, shares
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import tags_text
+from flowctl.model.calls.wait_reasons import Activity
 from flowctl.output.render.basics.boxes import fit
 from flowctl.output.render.basics.lines import (
     EMPTY,
@@ -322,11 +323,13 @@ def terminal_lines(run: TracedRun, unfolding: Unfolding, width: int) -> list[Lin
     drawn = timeline(run, folding, width)
     head = cut_off(line((f"run {run.state.id}", Tone.STRONG), *run_totals(run)), width)
     lines = [head, drawn.explanation, EMPTY, drawn.titles, *(row.line for row in drawn.rows)]
+
     if run.separate.count:
         lines += [EMPTY, *wrap_words(line((separate_runs_text(run.separate), Tone.NOTE)), width)]
     is_open = run.details and run.tree.root.is_open
     if folding.targets or (is_open and not run.search):
         lines += [EMPTY, *call_below(run, width)]
+
     note = ""
     if run.search and not folding.targets:
         note = f'no input, task or error contains "{printable(run.search)}"'
