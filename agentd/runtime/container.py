@@ -29,6 +29,7 @@ def receive(connection: socket.socket) -> "tuple[dict, list[int]]":  # type: ign
         files.frombytes(numbers[: len(numbers) - len(numbers) % files.itemsize])
     if not data:
         os._exit(0)
+
     text = b""
     while len(text) < struct.unpack("I", data)[0]:
         chunk = connection.recv(1 << 16)
@@ -45,10 +46,12 @@ def execute(start_request: "dict", files: "list[int]") -> None:  # type: ignore[
     os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
     os.dup2(stdout, 1)
     os.dup2(stderr, 2)
+
     for number in (link, *permits):
         os.set_inheritable(number, True)
     for number in (stdout, stderr):
         os.close(number)
+
     numbers = [str(number) for number in (link, os.getppid(), *permits)]
     environment = dict(os.environ, **start_request["environment"])
     python = start_request.get("python")  # a mounted one
@@ -74,19 +77,23 @@ def main() -> None:
     worker = socket.socket(socket.AF_UNIX)
     worker.connect(sys.argv[1])
     start_request, files = receive(worker)
+
     ended, wakeup = os.pipe()
     os.set_blocking(wakeup, False)
     signal.signal(signal.SIGCHLD, lambda number, frame: None)
     signal.set_wakeup_fd(wakeup)
+
     executor = os.fork()
     if not executor:
         try:
             execute(start_request, files)
         finally:
             os._exit(127)
+
     for number in files:
         os.close(number)
     worker.sendall(b"\0")
+
     while True:
         if ended in select.select([worker.fileno(), ended], [], [])[0]:
             os.read(ended, 64)

@@ -58,14 +58,17 @@ class Command:
             raise Fault("command", "the command is empty")
         if shutil.which(self._command[0]) is None:
             raise Fault("command", f'there is no program "{self._command[0]}" that can be run')
+
         protocol = os.environ.get(PROTOCOL) or "lines"
         if protocol not in ("lines", "ids"):
             raise Fault("command", f'{PROTOCOL} is "{protocol}"; expected "ids" or "lines"')
+
         self._python = setup.get("python") or [sys.executable]
         """The command that starts this interpreter."""
         self._limit = int(setup.get("frame_cap") or 0)
         self._values = setup.get("values")
         self._ids = itertools.count(1) if protocol == "ids" else None
+
         self._program: Program | None = None
         self._served = 0
         """Calls that the process has answered: what it writes now may still belong to them."""
@@ -80,6 +83,7 @@ class Command:
         """Send one call to the program and return its answer."""
         call["values"] = self._values
         value = _json_input(call, body)
+
         try:
             if self._ids is None:
                 line = self._request(_line(value), self._read_answer)
@@ -95,6 +99,7 @@ class Command:
                 self._finish(self._program, GRACE - _EXIT_SECONDS)
             self._kill()
             raise
+
         if "error" in answer:
             raise ProgramError(str(answer["error"]))
         return Outcome(*write_value(answer.get("result"), self._limit, call))
@@ -151,6 +156,7 @@ class Command:
                 f"the program wrote a line before it had read this call, so its answer cannot be "
                 f"distinguished from other output: {shown}; {_REMEDY}",
             )
+
         try:
             parse(line.decode())
         except (ValueError, RecursionError) as error:

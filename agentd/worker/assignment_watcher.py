@@ -202,6 +202,7 @@ class AssignmentWatcher:
         is_current = prepared is not None and prepared[0] == revision and not wakeups
         assignment = prepared[1] if prepared and is_current else self._read_assignment()
         self._backups.answer(assignment)
+
         # Before the queues: new ones are missing while no scheduler declares them.
         self._cancellations.read()
         self._is_declaring = assignment is not None and not self._provide_queues(assignment)
@@ -219,6 +220,7 @@ class AssignmentWatcher:
             reports = self._control.store.worker_reports
             reports.report_plugs(self._cancellations.confirmation, *_plugs_and_pauses(assignment))
 
+        # Last, so that the next tick reads the assignment again after an error.
         self._assignment = assignment
         self._revision = revision
         self._assignment_read_at = now

@@ -72,6 +72,7 @@ def count(
     edges = RunEdges()
     children = defaultdict[str, list[Call]](list)
     outermost = []
+
     for call in calls:
         if pattern := _pattern_of(call, by_id):
             children[pattern].append(call)
@@ -80,9 +81,11 @@ def count(
         sender = by_id.get(call.parent)
         if sender and has_socket(sender.socket) and not (call.plug or call.replays):
             edges.sends[sender.socket, call.socket] += sender.socket not in declared
+
     ends = defaultdict[str, list[_Ends]](list)
     for step in queued:
         ends[step.parent].append(_Ends({step.socket: 1}, {}))
+
     from_outside = [(call, "") for call in outermost if call.socket not in declared]
     for call, _ in from_outside:  # it grows; a loop may be too deep for recursion
         if call.socket not in declared:
@@ -90,6 +93,7 @@ def count(
     for call, pattern in reversed(from_outside):
         stages = _stages(call, patterns.get(call.id, call.socket), ends.pop(call.id, []))
         ends[pattern].append(_connect(call, stages, edges))
+
     _bypass_chord_calls(edges.sends, calls, known)
     return RunEdges(+edges.sends, edges.catches)
 
@@ -147,18 +151,22 @@ def _stages(call: Call, pattern: str, children: list[_Ends]) -> list[_Ends]:
         return []
     if pattern in _AT_ONCE:
         return [stage] if (stage := _together(children)).first else []
+
     recorded = sorted((child for child in children if child.began_at), key=_beginning)
     queued = [child for child in children if not child.began_at]
+
     stages: list[list[_Ends]] = []
     for child in recorded:
         if not stages or pattern in _IN_ORDER or not _is_beside(child, stages[-1]):
             stages.append([])
         stages[-1].append(child)
+
     if stages and queued and pattern not in _IN_ORDER:
         has_ended = all(child.ended_at for child in stages[-1])
         is_final = len(children) == call.outputs if pattern == "funnel" else len(stages[-1]) == 1
         if not (has_ended and is_final and len(queued) == 1):
             queued = stages.pop() + queued
+
     return [stage for stage in map(_together, [*stages, queued]) if stage.first]
 
 

@@ -81,6 +81,7 @@ class _Compiler:
         """Return the converter of a type; `variables` has those of its type variables."""
         origin = typing.get_origin(hint) or hint
         parts = typing.get_args(hint)
+
         if isinstance(hint, typing.TypeVar):
             return variables.get(hint) or self.compile(hint.__bound__ or Any, {})
         if isinstance(hint, typing.ForwardRef):  # left by the evaluation of a recursive alias
@@ -95,9 +96,11 @@ class _Compiler:
             return self._known.setdefault((repr(parts), parts), _literal(parts))
         if origin in (abc.Callable, typing.IO) or getattr(origin, "__name__", "") == "ndarray":
             parts = ()  # a function is refused by its name
+
         is_open = origin is tuple and parts[-1:] == (...,)
         compiled = [self.compile(part, variables) for part in (parts[:1] if is_open else parts)]
         key = (origin, is_open, *compiled)
+
         if key not in self._known:
             # A type that contains itself finds this stand-in while it is compiled.
             compiled_later: list[Converter] = []
@@ -130,6 +133,7 @@ class _Compiler:
             return FAILURE
         if kind := _format_of(cls):
             return _unchanged(kind)
+
         name = getattr(cls, "__name__", repr(cls))
         variables = dict(zip(getattr(cls, "__parameters__", ()), parts))
         if type(cls).__name__ == "TypeAliasType":
@@ -137,6 +141,7 @@ class _Compiler:
         else:
             compile_field = partial(self._field, cls, variables)
             inner = library_types.model(cls, hint) or record_types.record(cls, compile_field)
+
         title = "_".join([name, *(part.name for part in parts)])
         return inner._replace(name=name, schema=defined(title, inner.schema))
 
@@ -442,6 +447,7 @@ def _check_substitute(
     """
     if type(taken) is type(value) and not any(differences(value, taken)):
         return
+
     if isinstance(taken, Failure):
         remedy = f'the key "{FAILURE_MARK}" is reserved for flowctl'
     elif type(sent) is dict and type(value) is not dict:
@@ -456,6 +462,7 @@ def _check_substitute(
             "annotate only one of them"
         )
         return
+
     raise Mismatch(
         f"this {member.name} would arrive as {taker.name}, whose JSON is the same; {remedy}"
     )

@@ -41,6 +41,7 @@ def to_table(frame: Any) -> Any:
     stored += [("the index", level) for level in _levels(frame.index)]
     arrays, notes = _encode_all(stored)
     labels, label_notes = _encode_all([("the labels", level) for level in _levels(frame.columns)])
+
     about = {
         "notes": notes,
         "index": _describe(frame.index),
@@ -51,6 +52,7 @@ def to_table(frame: Any) -> Any:
         "attrs": _encode_attrs(frame.attrs),
         "unique_labels": not frame.flags.allows_duplicate_labels,
     }
+
     schema = _usual_schema(frame)
     metadata = {**schema.metadata, _NOTES: json.dumps(about)}
     return pa.table(arrays, names=schema.names, metadata=metadata)
@@ -177,12 +179,15 @@ def _encode(values: Any) -> tuple[Any, _Note]:
             pa.array(codes, mask=codes < 0), categories, ordered=bool(dtype.ordered)
         )
         return array, {"categories": note}
+
     if pd.api.types.is_object_dtype(dtype):
         return _encode_objects(values.to_numpy())
+
     is_arrow = isinstance(dtype, getattr(pd, "ArrowDtype", ()))
     name = f"string[{dtype.storage}]" if str(dtype) == "string" else str(dtype)
     array = pa.array(values, from_pandas=True)
     note = {"dtype": "arrow" if is_arrow else name}
+
     arrived = _decode(pa.chunked_array([_whole(array[:1])]), note).dtype
     if arrived != dtype:
         raise ValueError(f"{dtype} would arrive as {arrived}")

@@ -86,6 +86,7 @@ def read_dependencies(source: Source, read: Read, python: str) -> Dependencies:
             _detect(dependencies, source) if source.dependencies == AUTO else source.dependencies
         )
     dependencies.file = dependencies.file and posixpath.normpath(dependencies.file)
+
     extras = normal(source.extras)
     groups = normal(source.groups)
     with _errors_of(dependencies.file or "dependencies"):
@@ -93,6 +94,7 @@ def read_dependencies(source: Source, read: Read, python: str) -> Dependencies:
             raise ValueError("there is no such file, or it is not uploaded")
         _read_file(dependencies, folder, extras, groups)
         _add_tool_settings(dependencies)
+
         if source.dependencies:
             project_indexes.add(dependencies)
             tool_versions.add(dependencies)
@@ -100,6 +102,7 @@ def read_dependencies(source: Source, read: Read, python: str) -> Dependencies:
             dependencies.warnings += unused_settings.of_files(dependencies)
         if source.dependencies and not groups:
             dependencies.warnings += unused_settings.of_groups(dependencies)
+
     if not dependencies.file:
         dependencies.imported.clear()  # without packages it needs no environment
         dependencies.compiled.clear()
@@ -120,10 +123,12 @@ def optional_parts(
     """
     dependencies = read_dependencies(source, read, python)
     lacking = set(normal(packages)) - _package_names(dependencies)
+
     with _errors_of(file := pyproject.file_in(dependencies.home)):
         table = dependencies.table(file)
         extras = [*dig(table, "project", "optional-dependencies"), *dig(table, *_POETRY, "extras")]
         groups = [*dig(table, "dependency-groups"), *dig(table, *_POETRY, "group"), "dev"]
+
     # `dev` comes last, so that a narrower group with the package is suggested instead.
     for key, names in (("extras", extras), ("groups", sorted(groups, key="dev".__eq__))):
         if not lacking:
@@ -176,6 +181,7 @@ def _read_file(
 ) -> None:
     name = posixpath.basename(dependencies.file)
     dependencies.top = dependencies.project = posixpath.dirname(dependencies.file) or "."
+
     if name == "uv.lock":
         locks.inspect_uv(dependencies, folder, extras, groups)
     elif name == "poetry.lock":
@@ -224,6 +230,7 @@ def _detect(dependencies: Dependencies, source: Source) -> str:
                 rf'(editable|virtual) = "{re.escape(str(member))}"', dependencies.read(lock) or ""
             ):
                 return lock
+
         files = (
             posixpath.normpath(f"{folder}/{name}")
             for name in _preferred(dependencies, source, folder)
@@ -240,6 +247,7 @@ def _preferred(dependencies: Dependencies, source: Source, folder: str) -> tuple
     lists = dig(table, "project", "dependencies") or dig(table, "tool", "poetry", "dependencies")
     if not (lists or source.extras or source.groups):
         return (*_LOCKS, *others, *(["pyproject.toml"] if "project" in table else []))
+
     pins = posixpath.normpath(f"{folder}/requirements.txt")
     if not dependencies.exists(pins) or any(
         dependencies.exists(f"{folder}/{name}") for name in _LOCKS
@@ -247,6 +255,7 @@ def _preferred(dependencies: Dependencies, source: Source, folder: str) -> tuple
         return (*_LOCKS, "pyproject.toml")
     if not (source.extras or source.groups) and _covers_project(dependencies, pins, folder):
         return ("requirements.txt",)
+
     dependencies.warnings.append(
         f"hosts install from {pyproject.file_in(folder)}, and do not use {pins}; "
         "choose one with `dependencies` in the source"

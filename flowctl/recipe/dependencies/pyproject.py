@@ -128,11 +128,13 @@ def add_folder(dependencies: Dependencies, folder: str) -> bool:
     table = dependencies.table(file_in(folder))
     setup = _setup_text(dependencies, folder)
     dependencies.settings[file_in(folder)] = _settings(table)
+
     is_compiled = _is_compiled(table, setup)
     if is_compiled and folder not in dependencies.compiled:
         dependencies.compiled.append(folder)
     if not is_compiled or PurePosixPath(dependencies.home).is_relative_to(folder):
         _add_import_path(dependencies, folder, table, setup)
+
     if not is_compiled and re.fullmatch(r"[a-z0-9-]+", name := own_name(table)):
         version = dig(table, "project", "version") or dig(table, "tool", "poetry", "version") or "0"
         groups = _entry_points(table)
@@ -143,6 +145,7 @@ def add_folder(dependencies: Dependencies, folder: str) -> bool:
                 file_in(folder), name, table, package.version
             )
         dependencies.imported.setdefault(name, package)
+
     return not is_compiled
 
 
@@ -198,11 +201,13 @@ def _add_import_path(dependencies: Dependencies, folder: str, table: Table, setu
         dig(tool, "maturin", "python-source"),
         *_PACKAGE_DIR.findall(setup),
     ]
+
     if (
         not any(declared_folders)
         and dependencies.read(posixpath.normpath(f"{folder}/src/__init__.py")) is None
     ):
         declared_folders = ["src"]
+
     dependencies.folders += filter(
         None,
         (
@@ -278,10 +283,12 @@ def requirements(
         ]
         for extra, names in dig(poetry, "extras").items()
     } | dig(table, "project", "optional-dependencies")
+
     lines = [
         *(dig(table, "project", "dependencies") or main),
         *_group_requirements(dependencies, table, groups),
     ]
+
     pending = [*lines, *select("extra", extras, known_extras)]
     selected = set(extras)
     needed = []
@@ -297,6 +304,7 @@ def requirements(
         else:
             requirement.marker = None
             needed.append(requirement)
+
     return needed
 
 
@@ -307,6 +315,7 @@ def _group_requirements(
     members_by_group = {
         str(canonicalize_name(name)): list(members) for name, members in standard.items()
     }
+
     poetry = dig(table, "tool", "poetry")
     for name, group in dig(poetry, "group").items():
         members = members_by_group.setdefault(canonicalize_name(name), [])
@@ -318,6 +327,7 @@ def _group_requirements(
         )
     if older := dig(table, "tool", "uv", "dev-dependencies"):
         members_by_group.setdefault("dev", []).extend(older)
+
     pending = list(names)
     for name in pending:
         for member in select("group", [name], members_by_group):

@@ -190,6 +190,7 @@ class PostgresDriver(Driver):
                 "the driver of Postgres is not installed",
                 remedy="pip install psycopg2-binary, where flowctl is installed",
             ) from error
+
         self._driver = psycopg2
         self.errors: type[Exception] = psycopg2.Error
         self.location = redact(url)
@@ -197,6 +198,7 @@ class PostgresDriver(Driver):
         self._dsn = self._options(url)
         self.servers = _servers(self._dsn)
         """The host and the port of each server in the URL, with the options that select it."""
+
         self._passwords = passwords
         self._is_worker = is_worker
         self._shortage = ""
@@ -422,6 +424,7 @@ class PostgresDriver(Driver):
         code = getattr(error, "pgcode", None) or ""
         message = " ".join(str(error).split())
         text = f"{self.location}: {_reasons_by_host(message) or _PREAMBLE.sub('', message)}"
+
         if code in {"42P01", "42703"}:
             return DriverError(Kind.SCHEMA, StateUnavailable(text))
         if code in _AGAIN or code.startswith("53"):
@@ -430,6 +433,7 @@ class PostgresDriver(Driver):
             return DriverError(
                 Kind.FINAL, _login_error(text, is_missing=bool(_MISSING.search(text)))
             )
+
         # An error without a code comes from the client, as when the connection has broken.
         silent = not code and not isinstance(error, self._driver.ProgrammingError)
         if code in _LOST or code.startswith("08") or silent:

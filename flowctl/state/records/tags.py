@@ -121,6 +121,7 @@ class Tags(Repository):
         database = self.database
         other_networks = {name for (name,) in select(database, [NetworkRow.name])} - {network}
         fields = [RunTagRow.network, RunTagRow.name, *_readable_value_columns(database)]
+
         rows: list[TagRow] = []
         for source_run, new_runs in inherited.items():
             columns_by_tag = defaultdict[Tag, set[tuple[str, str, str, str]]](set)
@@ -130,9 +131,11 @@ class Tags(Repository):
                 tag_network = source_network if source_network in other_networks else network
                 columns = (name, value, input_value, tag_network)
                 columns_by_tag[Tag(name, value + input_value)].add(columns)
+
             for new_run, receivers in new_runs.items():
                 for tag, receiver in receivers.items():
                     rows += [(new_run, *stored, socket, receiver) for stored in columns_by_tag[tag]]
+
         _insert(database, rows, database.clock.now())
 
     @reading
@@ -338,6 +341,7 @@ class _Search:
         history = name_changes.history(self._database)
         spans = history.spans(queue_prefix(network))
         network_names = [network, *(name_in_prefix(span.name) for span in spans)]
+
         matches = self.all_matches_if_few() if other_terms or network else None
         if matches is None:
             where = [self.run_condition(term, RunTagRow.run_id) for term in other_terms]
@@ -348,8 +352,10 @@ class _Search:
             matches = self._tag_matches_of_newest_runs(first_term, limit, *where)
             if not other_terms:
                 matches += self._key_matches[first_term]
+
         if network:
             matches = [match for match in matches if _is_in_network(history, match, network)]
+
         # The match of a key comes later, and so replaces that of a tag.
         by_run = {match.run_id: match for match in matches}
         return sorted(by_run.values(), key=attrgetter("at", "run_id"), reverse=True)[:limit]
@@ -460,6 +466,7 @@ def _keyed_calls(database: Database, key: str, *, with_webhooks: bool) -> list[K
     row = SocketRow
     # Each scope comes with the queue to which its calls are sent.
     scopes = list[tuple[str, str]]()
+
     tasks = select(database, [TaskRow.network, TaskRow.processor, TaskRow.name, TaskRow.module])
     modules = {task[:3]: task[3] for task in tasks}
     history = name_changes.history(database)
@@ -467,11 +474,13 @@ def _keyed_calls(database: Database, key: str, *, with_webhooks: bool) -> list[K
     sockets = select(database, fields)
     networks = {network for network, *_ in sockets}
     network_scopes = {network: history.network_scope(network) for network in networks}
+
     for network, processor, task, queue, scope in sockets:
         scopes += [(scope or queue, queue), (f"{network_scopes[network]}.canvas", "")]
         if module := modules.get((network, processor, task)):
             prefixes = "", network_scopes[network]
             scopes += [(f"function/{prefix}/{module}.{task}", queue) for prefix in prefixes]
+
     if with_webhooks:
         scopes += select(database, [row.id, row.queue], SQL("spec").contains('"webhook":{'))
     # Where a renaming changed the scope, earlier calls have IDs from the former name.
@@ -482,6 +491,7 @@ def _keyed_calls(database: Database, key: str, *, with_webhooks: bool) -> list[K
                 for name, queue in scopes
                 if covers(change.new, name)
             }
+
     calls = {keyed_call_id(scope, key): queue for scope, queue in scopes}
     reused = look_up(database, _REUSED, [(id_,) for id_ in calls])
     calls |= {latest: calls[first] for first, latest in reused}
