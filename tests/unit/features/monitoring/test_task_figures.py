@@ -84,9 +84,9 @@ def test_table_begins_with_the_tasks_that_cause_trouble(control, count: int) -> 
     sample_applications.saas(control, count)
     table = TaskTable().read(control)
     assert len(table.rows) == count
-    assert [row[:10] for row in table.rows[:2]] == [
-        (HEAVY, "1.9/s", "0", "1s", "1s", "240", "45s", "95%", "0", "bottleneck"),
-        (FAILING, "0.25/s", "5", "2ms", "2ms", "0", "-", "0%", "5", "failing"),
+    assert [row[:12] for row in table.rows[:2]] == [
+        (HEAVY, "1.9/s", "0", "1s", "1s", "240", "45s", "95%", "?", "?", "0", "bottleneck"),
+        (FAILING, "0.25/s", "5", "2ms", "2ms", "0", "-", "0%", "?", "?", "5", "failing"),
     ]
     assert table.items[table.names.index(UNUSED)]["verdict"] == "idle"
 
