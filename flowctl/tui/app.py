@@ -29,11 +29,10 @@ from flowctl.tui.core.background_reads import Opener, ThreadPool
 from flowctl.tui.core.input_history import InputHistory
 from flowctl.tui.core.keymap import Keymap
 from flowctl.tui.core.messages import Notice
-from flowctl.tui.core.view import View
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.main_screen import MainScreen
 from flowctl.tui.registry import registry
-from flowctl.tui.views import VIEWS
+from flowctl.tui.views import VIEW_TABS
 from flowctl.tui.widgets.textual_internals import filter_controls, use_keyboard
 from flowctl.tui.widgets.themes import THEMES, choose, is_plain
 
@@ -116,9 +115,7 @@ class Cockpit(App[None], inherit_bindings=False):
         self.input_history = InputHistory(history)
         self.shell = options.shell
         left_out = _LOCAL if self.is_remote else frozenset()
-        self.views: dict[str, type[View]] = {
-            view.view_name: view for view in VIEWS if view.view_name not in left_out
-        }
+        self.views = {tab.name: tab for tab in VIEW_TABS if tab.name not in left_out}
         self.folder = Path(settings.paths.config).parent
         """The folder with the user's own settings."""
         self.user_config = self._load_user_config()
@@ -211,7 +208,7 @@ class Cockpit(App[None], inherit_bindings=False):
     def _load_user_config(self) -> UserConfig:
         # Plugins run programs of this machine.
         folder = Path(os.devnull) if self.options.is_remote else self.folder
-        return user_config.load(registry(), folder, self.options.keymap, VIEWS)
+        return user_config.load(registry(), folder, self.options.keymap, VIEW_TABS)
 
     @property
     def registry(self) -> Registry:
@@ -233,7 +230,7 @@ class Cockpit(App[None], inherit_bindings=False):
 
     def get_default_screen(self) -> MainScreen:
         """Return the main screen with the first view."""
-        return MainScreen(self, ViewLocation(VIEWS[0].view_name), tour=self.options.tour)
+        return MainScreen(self, ViewLocation(VIEW_TABS[0].name), tour=self.options.tour)
 
     def on_load(self) -> None:
         """Restore the terminal on SIGTERM, too."""

@@ -206,7 +206,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
 
     def reset(self) -> None:
         """Discard all state of the former cluster."""
-        view_name = "" if self.view.needs_object else self.view.view_name
+        view_name = "" if self.view.tab.needs_object else self.view.view_name
         self.history = History(ViewLocation(view_name or next(iter(self.cockpit.views))))
         self.stage.take()
         self.drafts = self._drafts()
@@ -269,7 +269,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
             trail=[location.crumb_in(words) for location in trail],
             network=self.network or self._environment_label(),
             noun=words.network,
-            tabs=tabs(cockpit, self.active(), trail[0].view),
+            tabs=tabs(cockpit, self.active(), cockpit.views[trail[0].view].view),
             readonly=cockpit.readonly,
             problems=self.alert_notifier.problems(),
             alerts=self.alert_notifier.count,
@@ -318,7 +318,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
     @property
     def scopes(self) -> frozenset[str]:
         """The scopes whose keys are active."""
-        return frozenset({"global", *self.view.active_scopes, self.view.view_name})
+        return frozenset({"global", *self.view.active_scopes, *self.view.tab_scopes()})
 
     def active(self) -> list[Action]:
         """Return the actions that are available now."""
@@ -390,7 +390,10 @@ class MainScreen(Screen[None], inherit_bindings=False):
             elif click:
                 self.run(self.cockpit.registry[click])
         elif key := bars.key_at(event.bar.lines[0].spans, event.x):
-            self.press(key_of(key))
+            if key[0] == ":" and key[1:]:
+                self.run_command(key)
+            else:
+                self.press(key_of(key))
 
     def on_click(self, event: events.Click) -> None:
         """List all messages after a click on the latest."""

@@ -7,7 +7,6 @@ view adds its own actions with its method `actions`.
 
 from __future__ import annotations
 
-from flowctl.features.alerts.views.alerts import Alerts
 from flowctl.features.editor.views.add_menu import AddMenu
 from flowctl.features.editor.views.code_editor import KINDS, CodeEditor
 from flowctl.features.editor.views.draft_copies import DraftCopies
@@ -30,8 +29,9 @@ from flowctl.tui.core.actions import Action, Group, Registry, on
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.textview import SearchableView
 from flowctl.tui.core.view import View, moves, opens, switch
+from flowctl.tui.core.view_tabs import ViewTab
 from flowctl.tui.main_screen import MainScreen
-from flowctl.tui.views import VIEWS
+from flowctl.tui.views import VIEW_TABS, schedules, versions
 
 EVERYWHERE = (
     Action(
@@ -199,6 +199,24 @@ EVERYWHERE = (
 
 LISTS = (
     *moves("list", Group.MOVE, "first row", "last row"),
+    Action(
+        "tab.right",
+        ("right",),
+        "next tab in the title of the list",
+        Group.VIEWS,
+        "tabs",
+        handler=on(View, lambda view: view.do_next_view_tab(1)),
+        switches_view=True,
+    ),
+    Action(
+        "tab.left",
+        ("left",),
+        "previous tab",
+        Group.VIEWS,
+        "tabs",
+        handler=on(View, lambda view: view.do_next_view_tab(-1)),
+        switches_view=True,
+    ),
     Action(
         "list.sort-next",
         (">",),
@@ -521,7 +539,7 @@ DRAFTING = (
     Action(
         "draft.settings",
         ("S",),
-        "change settings in a form; press again for the network",
+        "set options in a form; press again for the network",
         Group.CHANGE,
         "draft",
         _ANY,
@@ -548,7 +566,7 @@ DRAFTING = (
     Action(
         "draft.rename",
         ("M",),
-        "rename a processor, or a socket that the draft adds",
+        "move a processor, or a socket that the draft adds, to a new name",
         Group.CHANGE,
         "draft",
         _CARDS,
@@ -603,20 +621,25 @@ CHOOSING = (
 )
 
 
-def _keys_of(view: type[View]) -> tuple[str, ...]:
-    """Return the keys that open a view: the number of its tab, then its own key."""
-    number = str(TABS.index(view.view_name) + 1) if view.view_name in TABS else ""
-    return tuple(key for key in (number, view.key) if key)
+def _keys_of(tab: ViewTab) -> tuple[str, ...]:
+    """Return the keys that open a tab: the number of its view in the header, then its own key."""
+    number = str(TABS.index(tab.name) + 1) if tab.name in TABS else ""
+    return tuple(key for key in (number, tab.key) if key)
 
 
 def registry() -> Registry:
     """Return all built-in actions, in the order in which help and palette list them."""
     actions = Registry()
     actions.add(*EVERYWHERE, *LISTS, *OBJECTS, *TEXTS, *dashboard.ACTIONS, *CHANGES, *CHOOSING)
-    for view in VIEWS:
-        if (keys := _keys_of(view)) or view is Alerts:
-            actions.add(switch(f"view.{view.view_name}", keys, view.summary, view.view_name))
-        actions.add(*view.actions())
-        if view is Graph:
+    actions.add(*schedules.CHANGES, *versions.CHANGES)
+
+    for tab in VIEW_TABS:
+        if (keys := _keys_of(tab)) or tab.name == "alerts":
+            actions.add(switch(f"view.{tab.name}", keys, tab.summary, tab.name))
+
+    for widget in dict.fromkeys(tab.widget for tab in VIEW_TABS):
+        actions.add(*widget.actions())
+        if widget is Graph:
             actions.add(*DRAFTING)
+
     return actions

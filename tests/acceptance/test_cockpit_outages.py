@@ -74,7 +74,7 @@ def test_open_cockpit_survives_server_outages(
         )
         await shown.until_shows("disconnected, ")
         assert re.search(r"\b3\b", row()), "rows stay"
-        await shown.press("X")
+        await shown.press(*":purge", "enter")
         await shown.until_shows("changes are disabled")
         await shown.press("^")
         await shown.until(

@@ -67,7 +67,7 @@ def test_the_tour_repairs_the_shop_and_the_demo_removes_itself(tmp_path: Path) -
 
         until(is_in_approvals, "the approvals", pause=0.5)
         terminal.until("you may decide", "samovar", "to approve it")
-        terminal.type("A", "Enter")
+        terminal.type("O", "Enter")
         terminal.until("Tour 5/5", "Press 2 for the graph")
         terminal.type("2")
         terminal.until("as 6 tasks")

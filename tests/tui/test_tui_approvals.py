@@ -24,10 +24,10 @@ def test_calls_are_approved_and_rejected(home: Home) -> None:
         screen.main_screen.command_line.run(":inbox")
         await screen.until_shows("yacht")
         assert "you may decide" in screen.text
-        assert "A approve" in screen.lines()[-1]
-        await screen.press("A", "enter")
+        assert "O approve" in screen.lines()[-1]
+        await screen.press("O", "enter")
         await screen.until_shows("1 approval")
-        await screen.press("R", "n", "o", "enter")
+        await screen.press("X", "n", "o", "enter")
         await screen.until_shows("no call waits for a decision")
 
     async def look(screen: Screen) -> None:

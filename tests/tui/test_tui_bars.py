@@ -92,7 +92,7 @@ def test_help_and_way_back_are_the_last_hints_to_go() -> None:
         (Target("queue", "shop.mail.do"), ("Enter", "open")),
         (Target("message", "a", "shop", {"queue": "shop.mail.do.dead"}), ("Q", "retry")),
         (Target("call", "a", "shop", {"status": "failed"}), ("Q", "retry")),
-        (Target("version", "shop@1"), ("R", "restore")),
+        (Target("version", "shop@1"), (":restore", "this version")),
     ],
 )
 def test_the_repair_is_the_first_hint_and_none_destroys(target: Target, first: tuple) -> None:

@@ -132,8 +132,11 @@ def test_failure_shows_its_traceback_and_can_be_retried(ran: Home) -> None:
         await screen.press("enter")
         await screen.until_shows("in send")
         await screen.press("Q")
+        await screen.until_shows("retry 1 call")
+        assert queues.peek(ran.control, "shop.mail.do") == []
+        await screen.press("y")
         await screen.until_shows("retried in its run")
-        await screen.press("R")
+        await screen.press(*":replay", "enter")
         await screen.until_shows("replay 1 call")
         await screen.press("y")
         await screen.until_shows("runs again as")

@@ -19,8 +19,6 @@ from tests.support.screen import Home, Screen
 
 
 class Three(Dashboard):
-    view_name = "three"
-
     def __init__(self, location: ViewLocation) -> None:
         super().__init__(location)
         self.set_tiles(*map(self.numbers, ("one", "two", "six")))
@@ -36,7 +34,7 @@ class Three(Dashboard):
 @pytest.mark.slow
 def test_focus_tabs_and_enlarging(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        view = Three(ViewLocation("three"))
+        view = Three(ViewLocation("library"))
         screen.main_screen.mount_view(view)
         await screen.until_shows("two 0 in 56")
         assert "one 0 in 36" in screen.text
@@ -62,7 +60,7 @@ def test_focus_tabs_and_enlarging(home: Home) -> None:
 @pytest.mark.slow
 def test_no_scroll_bar_remains_when_a_panel_shrinks_with_its_content(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        view = Three(ViewLocation("three"))
+        view = Three(ViewLocation("library"))
         view.set_tiles(
             *(Tile(name, Sheet(lambda _w, h: [line(f"{h} high")] * h)) for name in "abc")
         )
@@ -99,7 +97,7 @@ def failing(home: Home) -> Home:
 @pytest.mark.parametrize(
     ("size", "keys"), [((120, 40), ()), ((80, 24), ("m",)), ((80, 24), ("enter",))]
 )
-def test_failing_card_shows_its_cause_and_one_key_retries(
+def test_failing_card_shows_its_cause_and_retries_after_a_question(
     failing: Home, size: tuple[int, int], keys: tuple[str, ...]
 ) -> None:
     async def play(screen: Screen) -> None:
@@ -109,6 +107,8 @@ def test_failing_card_shows_its_cause_and_one_key_retries(
         for text in ("PRICES[item]", 'input "mug"', "Q retry all 2"):
             await screen.until_shows(text)
         await screen.press("Q")
+        await screen.until_shows("retry 1 socket")
+        await screen.press("y")
         await screen.until_shows("2 messages sent back")
 
     failing.play(play, size=size)

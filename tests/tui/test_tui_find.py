@@ -1,4 +1,4 @@
-"""`:find` lists the runs of a tag, and Enter opens the timeline of one."""
+"""`:find` filters the runs by a tag, and Enter opens the timeline of one."""
 
 import pytest
 
@@ -21,9 +21,10 @@ def test_a_run_is_found_and_opened(home: Home) -> None:
 
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run(":find 4712")
-        await screen.until_shows("no run has such a tag or key")
+        await screen.until_shows("no runs match tag=4712")
         screen.main_screen.command_line.run(":find '2026/47 11'")
-        await screen.until_shows("order=2026/47 11")
+        await screen.until_shows("1 run")
+        assert "2026/47 11" in screen.content()[1]
         assert "done" in screen.text
         await screen.press("enter")
         await screen.until_shows("1 call")

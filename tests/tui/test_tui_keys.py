@@ -7,11 +7,12 @@ import pytest
 from flowctl.features.graph.views.graph import Graph
 from flowctl.output.render.basics.kinds import KINDS
 from flowctl.services.operations import Danger
-from flowctl.tui.core import keymap
+from flowctl.tui.core import confirmation, keymap
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.targets import Target
+from flowctl.tui.core.view_tabs import ViewTab
 from flowctl.tui.registry import registry
-from flowctl.tui.views import VIEWS
+from flowctl.tui.views import VIEW_TABS
 from tests.support.screen import Home, Screen
 
 REGISTRY = registry()
@@ -23,13 +24,12 @@ def changes(action: Action) -> bool:
 
 
 @pytest.mark.parametrize("preset", keymap.PRESETS)
-@pytest.mark.parametrize("view", VIEWS, ids=lambda view: view.view_name)
-def test_no_key_has_two_bindings(preset: str, view: type) -> None:
+@pytest.mark.parametrize("tab", VIEW_TABS, ids=lambda tab: tab.name)
+def test_no_key_has_two_bindings(preset: str, tab: ViewTab) -> None:
     keys = keymap.load(REGISTRY, None, preset)
     for kind in KINDS_AND_NONE:
-        scopes = frozenset({"global", *view.scopes, view.view_name})
         taken: dict[str, Action] = {}
-        for action in REGISTRY.active(scopes, kind):
+        for action in REGISTRY.active(tab.scopes, kind):
             for key in keys.of(action):
                 other = taken.setdefault(key, action)
                 both_choose = action.when is not None and other.when is not None
@@ -50,7 +50,40 @@ def test_mutating_actions_use_a_reserved_set_of_keys(preset: str) -> None:
     keys = keymap.load(REGISTRY, None, preset)
     for action in REGISTRY:
         for key in keys.of(action):
-            assert (key in keymap.CHANGING) == changes(action), f"{key}: {action.id}"
+            assert (key in keymap.VERBS) == changes(action), f"{key}: {action.id}"
+
+
+def test_a_key_that_changes_something_has_one_verb() -> None:
+    """The help begins with the verb, and the command is this verb or a special case of it."""
+    special_cases = {
+        "delete": {"forget"},
+        "stop": {"kill", "cancel", "abort"},
+        "move": {"rename", "evacuate"},
+        "approve": {"promote"},
+        "pause": {"drain"},
+        "retry": {"requeue"},
+        "set": {"scale", "schedule"},
+    }
+    assert len(set(keymap.VERBS.values())) == len(keymap.VERBS)
+
+    for action in filter(changes, REGISTRY):
+        for key in action.keys:
+            verb = re.split(r"\W", action.summary)[0]
+            assert verb in keymap.VERBS[key].split(" or "), f"{key}: {action.id}"
+            if action.effect:
+                assert action.effect.verb in {verb, *special_cases.get(verb, ())}, action.id
+
+
+def test_whatever_runs_a_function_again_asks_first() -> None:
+    """A change with a new verb must ask, until it is listed here as one that repeats no call."""
+    repeat_nothing = {
+        *("scale", "pause", "resume", "start", "drain", "copy"),
+        *("approve", "reject", "schedule", "overlap"),
+    }
+    for action in REGISTRY:
+        if action.effect and action.effect.verb not in repeat_nothing:
+            target = Target(min(action.kinds), "parse", "shop", {"dead": 1, "failures": 1})
+            assert confirmation.needs_confirmation(action, [target]), action.id
 
 
 @pytest.mark.parametrize("preset", keymap.PRESETS)
@@ -78,13 +111,14 @@ def test_action_has_either_a_handler_or_an_effect() -> None:
 def test_handler_has_its_receiver_in_every_view_where_it_is_active(home: Home) -> None:
     async def play(screen: Screen) -> None:
         parts = [type(part) for part in (screen.main_screen, *screen.main_screen.parts)]
-        for view in VIEWS:
-            scopes = {"global", view.view_name, *view.scopes, *(["draft"] if view is Graph else [])}
+        for tab in VIEW_TABS:
+            view = tab.widget
+            scopes = {*tab.scopes, *(["draft"] if view is Graph else [])}
             for action in REGISTRY:
                 if action.handler is not None and action.scope in scopes:
                     receiver = action.handler.receiver
                     found = [kind for kind in (view, *parts) if issubclass(kind, receiver)]
-                    assert len(found) == 1, f"{action.id} in {view.view_name}"
+                    assert len(found) == 1, f"{action.id} in {tab.name}"
 
     home.play(play)
 

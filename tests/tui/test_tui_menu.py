@@ -18,8 +18,8 @@ async def at_menu(screen: Screen, *words: str) -> None:
 def test_menu_leads_to_every_view_and_to_dead_letters(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_menu(screen)
-        for view in screen.main_screen.cockpit.views.values():
-            assert view.needs_object or view.summary.split()[0] in screen.text, view.view_name
+        for tab in screen.main_screen.cockpit.views.values():
+            assert tab.needs_object or tab.name in screen.text.split(), tab.name
         await screen.type("schedules")
         await screen.press("enter")
         await screen.until(lambda: screen.main_screen.view.view_name == "schedules", "the view")

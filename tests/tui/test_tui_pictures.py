@@ -14,8 +14,8 @@ import pytest
 
 from flowctl.model.cluster.alerts import Alert
 from flowctl.tui.app import CockpitOptions
-from flowctl.tui.core.view_history import History, ViewLocation
-from flowctl.tui.views import VIEWS
+from flowctl.tui.core.view_history import RENAMED, History, ViewLocation
+from flowctl.tui.views import VIEW_TABS
 from tests.screens import complete_picture, picture
 from tests.support import sample_cluster, screen
 from tests.support.editors import save_in_editor
@@ -95,7 +95,7 @@ async def open_view(shown: Screen, word: str) -> None:
         ViewLocation("networks" if word == "overview" else "overview")
     )
     shown.main_screen.command_line.run(ABOUT.get(word, f":{word}"))
-    await shown.until(lambda: shown.main_screen.view.view_name == word, word)
+    await shown.until(lambda: shown.main_screen.view.view_name == RENAMED.get(word, word), word)
     await shown.ready()
     if word == "errors":
         await shown.until_shows("against successful calls")
@@ -104,11 +104,10 @@ async def open_view(shown: Screen, word: str) -> None:
 
 
 PICTURED = [
-    view.view_name
-    for view in VIEWS
-    if (not view.needs_object or view.view_name in ABOUT)
-    and view.view_name not in ("alerts", "versions")
-]
+    tab.name
+    for tab in VIEW_TABS
+    if (not tab.needs_object or tab.name in ABOUT) and tab.name not in ("alerts", "versions")
+] + ["call"]
 
 
 @pytest.mark.slow

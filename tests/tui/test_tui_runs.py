@@ -122,7 +122,7 @@ def test_an_opened_run_approves_only_what_it_has_shown(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.navigation.go(ViewLocation("trace", Target("run", FIRST)))
         await screen.until_shows("TOOK")
-        await screen.press("home", "A")
+        await screen.press("home", "O")
         await screen.until_shows("1 approval")
         ran.control.store.traffic.approvals.arrive([approvals.request(LATER, run_id=FIRST)])
         await screen.press("y")
@@ -277,14 +277,14 @@ def test_a_replayed_run_says_so_and_its_details_have_its_keys(ran: Home) -> None
     async def play(screen: Screen) -> None:
         await screen.type("!")
         await screen.until_shows(replayed)
-        for target, key, question in (
-            (Target("call", FAILED), "R", f"already {replayed}"),
-            (Target("run", FIRST), "A", "approve 1 run"),
-            (Target("run", FAILED), "Q", f"already {replayed}"),
+        for target, keys, question in (
+            (Target("call", FAILED), [*":replay", "enter"], f"already {replayed}"),
+            (Target("run", FIRST), ["O"], "approve 1 run"),
+            (Target("run", FAILED), ["Q"], f"already {replayed}"),
         ):
             screen.main_screen.navigation.go(ViewLocation("yaml", target))
             await screen.ready()
-            await screen.press(key)
+            await screen.press(*keys)
             await screen.until_shows(question)
             await screen.press("escape")
 

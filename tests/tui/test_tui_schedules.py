@@ -69,7 +69,7 @@ def test_schedule_is_paused_and_resumed(busy: Home) -> None:
 def test_firing_a_schedule_requires_confirmation(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_schedules(screen)
-        await screen.press("R")
+        await screen.press(*":fire", "enter")
         await screen.until_shows("$ flowctl schedule fire shop/parse.tick")
         await screen.press("y")
         await screen.until_shows("shop/parse.tick called")

@@ -80,8 +80,8 @@ def test_keys_act_on_the_call_of_the_row(home: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run(f"trace run/{call_id}")
         await screen.until_shows("yacht")
-        await until_hinted(screen, "A approve")
-        await screen.press("A", "enter")
+        await until_hinted(screen, "O approve")
+        await screen.press("O", "enter")
         await until_selected(screen, "queued: it has its decision")
         assert screen.main_screen.view.target() == Target("call", call_id, "shop")
         screen.main_screen.command_line.run(f"write {home.folder / 'run.csv'}")

@@ -12,13 +12,13 @@ from flowctl.tui.app import CockpitOptions
 from flowctl.tui.commands import user_config
 from flowctl.tui.core.actions import Group
 from flowctl.tui.registry import registry
-from flowctl.tui.views import VIEWS
+from flowctl.tui.views import VIEW_TABS
 from tests.support.screen import Home, Screen
 
 
 def complaint(folder: Path) -> str:
     with pytest.raises(Misconfigured) as caught:
-        user_config.load(registry(), folder, "", VIEWS)
+        user_config.load(registry(), folder, "", VIEW_TABS)
     return f"{caught.value.message} | {caught.value.remedy}"
 
 
@@ -116,10 +116,8 @@ def test_keys_are_bound_by_ids_that_the_cockpit_lists(home: Home) -> None:
 )
 def test_a_plugin_keeps_a_key_that_a_newer_action_has(tmp_path, plugin, view, kind):
     (tmp_path / "plugins.toml").write_text(f'[mine]\nrun=["x"]\n{plugin}')
-    found = user_config.load(registry(), tmp_path, "", VIEWS)
-    scopes = frozenset(
-        {"global", view, *next(found.scopes for found in VIEWS if found.view_name == view)}
-    )
+    found = user_config.load(registry(), tmp_path, "", VIEW_TABS)
+    scopes = next(tab.scopes for tab in VIEW_TABS if tab.name == view)
     actions = found.registry.active(scopes, kind)
     (key,) = found.registry["plugin.mine"].keys
     assert found.keymap.among(actions).find(key, actions, None).id == "plugin.mine"
@@ -216,7 +214,7 @@ def test_documented_configuration_examples_load(home: Home, tmp_path: Path) -> N
     (tmp_path / "views.toml").write_text(columns)
     (tmp_path / "keymap.toml").write_text(keymap)
     (tmp_path / "plugins.toml").write_text(keys)
-    found = user_config.load(registry(), tmp_path, "", VIEWS)
+    found = user_config.load(registry(), tmp_path, "", VIEW_TABS)
     plugins = {action.id for action in found.registry if action.group is Group.PLUGINS}
     assert plugins == {"plugin.ssh", "plugin.dead", "plugin.page"}
     assert found.layouts.of("ls.queues").columns

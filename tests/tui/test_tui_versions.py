@@ -41,7 +41,7 @@ def test_a_version_is_compared_and_restored(home: Home) -> None:
         assert "+concurrency: 6" in screen.text
         await screen.press("escape")
         await screen.until_shows("3 versions")
-        await screen.press("R")
+        await screen.press(*":restore", "enter")
         await screen.until_shows("flowctl restore shop@2 -y")
         await screen.until_shows("concurrency: 2 -> 6")
         assert concurrency(home) == 2
@@ -66,7 +66,7 @@ def test_the_versions_of_a_processor(home: Home) -> None:
         await screen.type("/mail")
         await screen.press("enter", "v")
         await screen.until_shows("3 versions")
-        await screen.press("G", "R", "y")
+        await screen.press("G", *":restore", "enter", "y")
         await screen.until_shows("shop/mail@1 restored")
         assert concurrency(home) == 4
         assert processors.find(home.control, "shop/store").spec.concurrency == 9

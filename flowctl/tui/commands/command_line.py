@@ -28,7 +28,8 @@ from flowctl.tui.core.actions import Action
 from flowctl.tui.core.programs import Execution, shell
 from flowctl.tui.core.screen_protocols import CommandScreen
 from flowctl.tui.core.targets import Target, line
-from flowctl.tui.core.view_history import ViewLocation
+from flowctl.tui.core.view_history import RENAMED, ViewLocation
+from flowctl.tui.core.view_tabs import About
 from flowctl.tui.widgets.panels import Chooser, TextSheet
 from flowctl.tui.widgets.prompt import Question
 from flowctl.tui.widgets.themes import THEMES
@@ -94,11 +95,10 @@ class CommandLine:
     def command_names(self) -> commands.CommandNames:
         """All words that a command may begin with."""
         cockpit = self._screen.cockpit
-        views = {
-            word: name
-            for name, view in cockpit.views.items()
-            if not view.needs_object
-            for word in (name, *view.aliases)
+        tabs = {
+            word: cockpit.views[name]
+            for word in (*cockpit.views, *RENAMED)
+            if (name := RENAMED.get(word, word)) in cockpit.views
         }
         verbs: dict[str, frozenset[str]] = {}
         for action in cockpit.registry:
@@ -106,10 +106,8 @@ class CommandLine:
                 verb = action.effect.verb
                 verbs[verb] = verbs.get(verb, frozenset()) | action.kinds
         return commands.CommandNames(
-            views=views,
-            looks=frozenset(
-                n for n, view in cockpit.views.items() if view.needs_object or view.accepts_object
-            ),
+            views={word: tab.name for word, tab in tabs.items() if not tab.needs_object},
+            looks=frozenset(word for word, tab in tabs.items() if tab.about is not About.NEVER),
             verbs=verbs,
             shell=frozenset(cockpit.shell),
         )
@@ -232,8 +230,6 @@ class CommandLine:
         self._navigation.go(location, inside=True)
 
     def _target(self, kind: str, name: str) -> Target:
-        if kind == commands.TAGS:
-            return Target(kind, name)
         network, name = split_name(name)
         network = network or self._screen.network
         if kind == "socket":

@@ -27,6 +27,7 @@ from flowctl.model.addresses import has_socket, split_name
 from flowctl.model.calls.tags import selector
 from flowctl.model.networks.naming import nearest
 from flowctl.output.render.basics.kinds import KINDS, is_kind, kind_of
+from flowctl.tui.core.selector_terms import Selectors
 
 
 @dataclass(frozen=True)
@@ -76,8 +77,6 @@ class Shell:
 Meaning = Open | Look | ChangeCommand | CockpitCommand | Shell
 OF_ONE_KIND = {"ctx": "context", "theme": "theme"}
 """Commands that take one name, and its kind."""
-TAGS = "tags"
-"""The kind of what `find` searches for; its name is the text of the selector."""
 NOW = "!"
 """Argument of `quit`: do not ask for confirmation."""
 OWN = ("quit", "help", "messages", "theme", "ctx", "keymap", "readonly", "reload", "write", "tour")
@@ -153,6 +152,8 @@ def parse(
         raise InvalidInput(f"{head} cannot run in the cockpit", remedy=f"flowctl {head} in a shell")
     if head in command_names.shell and _is_shell(head, rest):
         return Shell(_split(text))
+    if head == "find":
+        return Open("runs", Selectors(selector(_split(rest) or "")).terms())
     if view and not (head in command_names.looks and _is_object(rest)):
         return _parse_names(view, rest, names) if view in ("logs", "errors") else _open(view, rest)
     return _act(text, head, rest, command_names, names)
@@ -170,9 +171,6 @@ def _act(
         return CockpitCommand("quit", NOW if head == "q!" else rest)
     if head in OWN:
         return CockpitCommand(head, rest)
-    if head == "find":
-        selector(_split(rest) or "")
-        return Look(head, TAGS, rest)
     if head in command_names.looks:
         return _look(head, rest)
     if head in command_names.verbs:

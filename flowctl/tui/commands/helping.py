@@ -29,16 +29,7 @@ from flowctl.tui.core.view_history import ViewLocation, view_name
 
 TABS = ("overview", "graph", "tasks", "runs", "errors", "queues", "hosts", "logs")
 """The views that the header names. The key of each is its number, from 1."""
-COMMON = (
-    "approvals",
-    "schedules",
-    "alerts",
-    "calls",
-    "monitor",
-    "events",
-    "networks",
-    "processors",
-)
+COMMON = ("calls", "monitor", "events", "networks")
 """The views with which the menu begins."""
 _ORDER = (
     "Views",
@@ -72,8 +63,7 @@ def help_lines(
         why = "  read-only mode: changes are disabled" if refused else ""
         lines.append(line((str(group), Tone.HEAD), (why, Tone.WARN)))
         for action in members:
-            if keys := keymap.of(action):
-                shown = "  ".join(format_key(key) for key in keys)
+            if shown := "  ".join(map(format_key, keymap.of(action))) or keymap.key_label(action):
                 tone = Tone.WARN if action.danger >= Danger.MODERATE else Tone.PLAIN
                 under = Tone.DIM if refused else Tone.KEY
                 description = (action.description(words), Tone.DIM if refused else tone)
@@ -131,6 +121,10 @@ _PLACES = {
     "list": "lists",
     "text": "texts",
     "outline": "trees",
+    "folds": "trees",
+    "tabs": "lists with tabs",
+    "feed": "events",
+    "grid": "charts",
     "picture": "graphs",
     "dashboard": "dashboards",
     "panel": "panels",
@@ -163,6 +157,8 @@ def no_use(
 
 
 _FOOT = (
+    "A key that changes something has one verb in all views. Rarer changes are",
+    "commands, such as :purge, that act on the selection; ; lists all actions.",
     "l shows logs; with `flowctl ui --keymap vim` it moves right, and L shows logs.",
     'Filter: text (regex)  !not  ~fuzzy  key=value  ready>1k  "two words"',
     "Mouse: click titles to sort, double-click to open, right-click for all actions",
@@ -177,7 +173,7 @@ Option = tuple[Line, Callable[[], None]]
 def option_lines(screen: PartScreen, text: str) -> list[Option]:
     """Return the entries of the palette that match a text: available actions and all views."""
     return filter_options(
-        [*_actions(screen, screen.active()), *view_options(screen).values()], text
+        [*_actions(screen, screen.active()), *view_options(screen, text).values()], text
     )
 
 
@@ -229,7 +225,7 @@ def _actions(screen: PartScreen, actions: Sequence[Action]) -> list[Option]:
             continue
         if action.when is not None and (target is None or not action.when(target)):
             continue
-        key = keymap.key_label(action)
+        key = keymap.key_label(action) if keymap.of(action) else ""
         command = action.effect.command(target, "N") if action.effect and target else ""
         shown = line(
             (f"{key:>6}  ", Tone.KEY),
@@ -240,19 +236,25 @@ def _actions(screen: PartScreen, actions: Sequence[Action]) -> list[Option]:
     return options
 
 
-def view_options(screen: PartScreen) -> dict[str, Option]:
-    """Return the views that need no object, by their names."""
+def view_options(screen: PartScreen, text: str) -> dict[str, Option]:
+    """Return the views that need no object, by their names; for a search, each of their tabs."""
     cockpit = screen.cockpit
     keymap = cockpit.keymap.among(screen.active())
+    listed = [tab for tab in cockpit.views.values() if not tab.needs_object]
+
     options: dict[str, Option] = {}
-    for word in sorted(cockpit.views, key=_position):
-        view = cockpit.views[word]
-        if view.needs_object:
+    for tab in sorted(listed, key=lambda tab: _position(tab.view)):
+        if not text and tab.name != tab.view:
             continue
-        action = cockpit.registry.get(f"view.{word}")
+
+        action = cockpit.registry.get(f"view.{tab.name}")
         key = keymap.key_label(action) if action else ""
-        name = view_name(word, screen.words)
-        description = worded(view.summary, screen.words)
+        name = view_name(tab.name, screen.words)
+        together = [view_name(t.name, screen.words) for t in listed if t.view == tab.view]
+        names_tabs = len(together) > 1 and not text
+        description = " · ".join(together) if names_tabs else worded(tab.summary, screen.words)
+
         shown = line((f"{key:>6}  ", Tone.KEY), f"{name:<14}", (description, Tone.DIM))
-        options[word] = (shown, partial(screen.navigation.go, ViewLocation(word)))
+        options[tab.name] = (shown, partial(screen.navigation.go, ViewLocation(tab.name)))
+
     return options

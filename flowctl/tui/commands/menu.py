@@ -23,7 +23,7 @@ from flowctl.tui.widgets.themes import THEMES
 
 def options(screen: CommandScreen, text: str) -> list[Option]:
     """Return the matching entries of the menu."""
-    views = view_options(screen)
+    views = view_options(screen, text)
     common = [views.pop(word) for word in COMMON]
     after_quitting = screen.cockpit.after_quitting
     leave = _option("", "quit", f"quit; {after_quitting}", screen.navigation.do_leave)

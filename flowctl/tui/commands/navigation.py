@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import partial
 
 from flowctl.output.render.basics.lines import line
@@ -18,7 +19,7 @@ from flowctl.tui.core import messages
 from flowctl.tui.core.background_reads import FeedReading
 from flowctl.tui.core.screen_protocols import NavigationScreen
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import FORMER_LIFE, ViewLocation, Visit, view_name
+from flowctl.tui.core.view_history import FORMER_LIFE, ViewLocation, Visit, location_of, view_name
 from flowctl.tui.widgets.panels import TextSheet
 from flowctl.tui.widgets.prompt import Question
 
@@ -26,7 +27,6 @@ INTO = {
     "network": "processors",
     "agent": "workers",
     "processor": "workers",
-    "call": "call",
     "run": "trace",
 }
 """The view that Enter opens, by kind; `describe` for any other."""
@@ -52,17 +52,20 @@ class Navigation:
     # Places
 
     def go(self, location: ViewLocation, *, inside: bool = False) -> None:
-        """Open a view."""
+        """Open a view; another tab about the same object replaces the present one."""
         screen = self.screen
         if location.view not in screen.cockpit.views:
             screen.show_message(f'unknown view "{location.view}"', Tone.WARN)
             return
         self._leave()
-        self.show(screen.history.go(location, inside=inside))
+        if location.about and location in screen.view.tab_locations():
+            self.show(screen.history.turn(location))
+        else:
+            self.show(screen.history.go(location, inside=inside))
 
     def show(self, visit: Visit) -> None:
         """Show a view as it was left."""
-        view = self.screen.cockpit.views[visit.location.view](visit.location)
+        view = self.screen.cockpit.views[visit.location.view].widget(visit.location)
         view.recall(visit.memory)
         self._network = self.screen.network
         if view.keeps_data:
@@ -104,7 +107,7 @@ class Navigation:
         """Open a view; a view of a single network shows that of the selected object."""
         views = self.screen.cockpit.views
         target = self.screen.view.target()
-        if target is None or name not in views or not views[name].shows_one_network:
+        if target is None or name not in views or not views[name].widget.shows_one_network:
             self.go(ViewLocation(name))
             return
         network = target.name if target.kind == "network" else target.network
@@ -124,7 +127,7 @@ class Navigation:
         elif target is not None:
             into = INTO.get(target.kind, "")
             view = into if into in screen.cockpit.views else "describe"
-            self.go(ViewLocation(view, _bare(target)), inside=True)
+            self.go(location_of(view, target), inside=True)
 
     def do_open(self, name: str) -> None:
         """Open a view about the object under the cursor."""
@@ -132,13 +135,13 @@ class Navigation:
         if target is None:
             self.screen.show_message("nothing is selected", Tone.WARN)
         else:
-            self.go(ViewLocation(name, _bare(target)), inside=True)
+            self.go(location_of(name, target), inside=True)
 
     def do_former(self) -> None:
         """Open the logs at the end of the previous worker."""
         target = self.screen.view.target()
         if target is not None:
-            self.go(ViewLocation("logs", _bare(target), FORMER_LIFE), inside=True)
+            self.go(replace(location_of("logs", target), filter=FORMER_LIFE), inside=True)
 
     def do_escape(self) -> None:
         """Discard staged changes, the filter or the marks; else go up or back one view."""
@@ -286,8 +289,3 @@ class Navigation:
 
 def _hand_over(words: Sequence[str], text: str, _control: Control) -> None:
     hand_over(words, text)
-
-
-def _bare(target: Target) -> Target:
-    """Return a target without the data of its row, which would be outdated later."""
-    return Target(target.kind, target.name, target.network)

@@ -1,6 +1,6 @@
 """The actions that change something: keys, descriptions and reports of `services` operations.
 
-Only these keys change anything: A B C D K M P Q R S X + -. What is staged with + and - changes
+`VERBS` in `core/keymap.py` has the keys that change anything. What is staged with + and - changes
 nothing before Enter.
 """
 
@@ -230,7 +230,7 @@ CHANGES = (
     _change(
         "processor.scale",
         "S",
-        "scale: set the concurrency",
+        "set the concurrency: scale",
         _scaled_message,
         argument="concurrency (4, +2, -1)",
     ),
@@ -263,7 +263,7 @@ CHANGES = (
     _change(
         "processor.rename",
         "M",
-        "rename; waiting messages move along",
+        "move to a new name, with the waiting messages: rename",
         _renamed_message,
         argument="new name",
     ),
@@ -284,7 +284,7 @@ CHANGES = (
     _change("socket.resume", "P", "resume: start its calls again", _pause_message, when=_is_paused),
     _change(
         "socket.readdress",
-        "R",
+        "",
         "replace the address of the webhook",
         _address_message,
         when=_may_be_webhook,
@@ -293,7 +293,7 @@ CHANGES = (
     _change("socket.delete", "D", "delete the socket and its plugs", _deleted_message),
     _change("plug.delete", "D", "delete the plug", _deleted_message),
     _change("network.pause", "P", "pause the running processors", _all_requested("pause")),
-    _change("network.start", "S", "start all processors", _all_requested("start")),
+    _change("network.start", "", "start all processors", _all_requested("start")),
     _change(
         "network.restart",
         "R",
@@ -309,7 +309,7 @@ CHANGES = (
     _change(
         "network.rename",
         "M",
-        "rename; waiting messages move along",
+        "move to a new name, with the waiting messages: rename",
         _renamed_network_message,
         argument="new name",
     ),
@@ -329,7 +329,7 @@ CHANGES = (
     ),
     _change(
         "queue.purge",
-        "X",
+        "",
         "purge: move all waiting messages to the trash",
         _purged_message,
         warning=_waiting_warning,
@@ -352,39 +352,41 @@ CHANGES = (
     ),
     _change(
         "agent.drain",
-        "C",
-        "drain: keep running workers, accept no new ones",
+        "P",
+        "pause: drain the host; it keeps its workers, accepts no new ones",
         _agent_message,
         when=_has_requested_status("running"),
     ),
     _change(
         "agent.evacuate",
         "M",
-        "drain, and move the work to other agents",
+        "move the work to other agents, and drain the host",
         _evacuated_message,
         when=_has_requested_status("running", "paused"),
     ),
     _change(
         "agent.resume",
-        "C",
+        "P",
         "resume: accept new workers again",
         _agent_message,
         when=_has_requested_status("paused", "stopped"),
     ),
     _change("agent.stop", "K", "stop the agent and its workers", _agent_message),
     _change(
-        "agent.forget", "D", "forget: remove an agent that no longer exists", _forgotten_message
+        "agent.forget", "D", "delete: forget an agent that no longer exists", _forgotten_message
     ),
-    _change("worker.kill", "K", "kill the worker; its agent starts a new one", _killed_message),
+    _change(
+        "worker.kill", "K", "stop: kill the worker; its agent starts a new one", _killed_message
+    ),
     _change(
         "version.restore",
-        "R",
+        "",
         "restore this version as a new one",
         _restored_message,
         preview=lambda control, target: plan_lines(versions.plan(control, target.address)),
     ),
     replace(
-        _change("call.cancel", "K", "cancel the call", _cancelled_message),
+        _change("call.cancel", "K", "stop: cancel the call", _cancelled_message),
         kinds=frozenset({"call", "approval"}),
     ),
 )

@@ -15,7 +15,6 @@ _REPEATING = (
     "call.replay",
     "call.again",
     "call.edit",
-    "calls.edit",
     "failure.retry",
     "run.retry",
     "version.replay",

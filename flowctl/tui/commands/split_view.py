@@ -18,7 +18,7 @@ from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view import View
-from flowctl.tui.core.view_history import ViewLocation
+from flowctl.tui.core.view_history import ViewLocation, location_of
 from flowctl.tui.widgets.textual_internals import call_after
 
 WIDE = 120
@@ -133,21 +133,13 @@ class SplitView(Widget, inherit_bindings=False):
         return min(max(8, len(view.grid.board.rows) + 3), height // 2)
 
     def _location(self, target: Target, name: str) -> ViewLocation:
-        bare = Target(target.kind, target.name, target.network)
-        if target.kind == "message":
-            queue = str(target.document.get("queue", ""))
-            return ViewLocation(
-                "message", Target("message", f"{queue} {target.name}", target.network)
-            )
         action = self.main_screen.cockpit.registry.get(_CHOICES[name])
-        if action is not None and action.applies(target.kind):
-            return ViewLocation(name, bare)
-        return ViewLocation("call" if target.kind == "call" else "describe", bare)
+        return location_of(name if action and action.applies(target.kind) else "describe", target)
 
     def _show(self) -> None:
         self.remove_children()
-        classes = self.main_screen.cockpit.views
-        self.views = [classes[p.view](p) for p in self._pending[1]] if self._pending else []
+        tabs = self.main_screen.cockpit.views
+        self.views = [tabs[p.view].widget(p) for p in self._pending[1]] if self._pending else []
         for view in self.views:
             view.is_beside = True
         self.mount_all(self.views)

@@ -56,14 +56,14 @@ _STEPS = (
     _Step(
         "graph",
         _TO_GRAPH,
-        "New mugs have a price. Press {processor.retry} to retry the failed calls: "
+        "New mugs have a price. Press {processor.retry}, then y, to retry the failed calls: "
         "their runs continue.",
         _PRICE,
         _SELECT_PRICE,
     ),
     _Step(
         "approvals",
-        "Large orders wait for your decision. Enter {prompt.command}approvals to list them.",
+        "Large orders wait for your decision. Press {view.runs}, then {tab.right}, to list them.",
         "This is the whole order. Press {approval.approve}, then {look.open}, to approve it.",
     ),
     _Step(

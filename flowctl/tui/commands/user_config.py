@@ -14,7 +14,7 @@ from flowctl.tui.core import keymap, plugins
 from flowctl.tui.core.actions import Registry, on
 from flowctl.tui.core.keymap import Keymap
 from flowctl.tui.core.plugins import Plugin
-from flowctl.tui.core.view import View
+from flowctl.tui.core.view_tabs import ViewTab
 
 
 @dataclass(frozen=True)
@@ -27,7 +27,7 @@ class UserConfig:
     layouts: Layouts
 
 
-def load(registry: Registry, folder: Path, preset: str, views: Sequence[type[View]]) -> UserConfig:
+def load(registry: Registry, folder: Path, preset: str, tabs: Sequence[ViewTab]) -> UserConfig:
     """Read the files of a folder; each is optional.
 
     Raises:
@@ -35,17 +35,19 @@ def load(registry: Registry, folder: Path, preset: str, views: Sequence[type[Vie
     """
     source = toml_source.read(folder / plugins.FILE)
     user_plugins = [
-        _with_handler(plugin) for plugin in plugins.read(source, [view.view_name for view in views])
+        _with_handler(plugin) for plugin in plugins.read(source, [tab.name for tab in tabs])
     ]
     registry.add(*(plugin.action for plugin in user_plugins))
     keys = keymap.load(registry, folder / keymap.FILE, preset)
-    scope_sets = [frozenset({"global", *view.scopes, view.view_name}) for view in views]
+    scope_sets = [tab.scopes for tab in tabs]
     for plugin in user_plugins:
         if reason := keymap.clash(plugin.action, keys, registry, scope_sets):
             raise plugins.clash(source, plugin.name, reason)
     keys = replace(keys, own=keys.own | {plugin.action.id for plugin in user_plugins})
-    listings = [view.view_name for view in views if "list" in view.scopes]
-    looks = layouts.layouts_of(toml_source.read(folder / layouts.FILE), [*listings, "flows"])
+    listings = [tab.name for tab in tabs if "list" in tab.scopes]
+    looks = layouts.layouts_of(
+        toml_source.read(folder / layouts.FILE), [*listings, "flows", "find"]
+    )
     if "flows" in looks.looks:  # the former name
         looks = Layouts(looks.source, {"networks": looks.of("flows"), **looks.looks})
     return UserConfig(registry, keys, looks)

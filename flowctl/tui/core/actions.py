@@ -169,10 +169,14 @@ def change(
     when: Callable[[Target], bool] | None = None,
     kinds: frozenset[str] = frozenset(),
 ) -> Action:
-    """Return the action `KIND.VERB`, which changes objects of this kind, or of `kinds`."""
+    """Return the action `KIND.VERB`, which changes objects of this kind, or of `kinds`.
+
+    With an empty `key`, users enter its verb as a command.
+    """
     kinds = kinds or frozenset({name.partition(".")[0]})
+    keys = (key,) if key else ()
     return Action(
-        name, (key,), summary, Group.CHANGE, "object", kinds, danger, effect=effect, when=when
+        name, keys, summary, Group.CHANGE, "object", kinds, danger, effect=effect, when=when
     )
 
 
@@ -180,6 +184,10 @@ _RENAMED = {
     "view.pulse": "view.overview",
     "view.flows": "view.networks",
     "flows.versions": "networks.versions",
+    "calls.edit": "call.edit",
+    "journal.follow": "feed.follow",
+    "journal.other": "feed.other",
+    **{f"users.{name}": f"tree.{name}" for name in ("left", "right", "in", "out")},
 }
 """Former IDs of actions, which the key settings of users may still contain."""
 

@@ -64,7 +64,7 @@ _HINTED = {
     "message.requeue": "retry",
     "queue.requeue": "retry",
     "processor.retry": "retry",
-    "version.restore": "restore",
+    "version.restore": "this version",
     "library.insert": "add to the draft",
     "source.run": "run this commit",
     "look.open": "open",
@@ -80,15 +80,12 @@ _HINTED = {
     "look.edit": "edit",
     "graph.try": "try",
     "call.edit": "edit input",
-    "calls.edit": "edit input",
     "look.trace": "timeline",
     "look.path": "on the graph",
     "logs.run": "open run",
     "logs.follow": "follow",
     "logs.level": "level",
     "logs.since": "since",
-    "feed.other": "changes",
-    "journal.other": "events",
     "journal.command": "copy command",
     "past.earlier": "earlier",
     "past.later": "later",
@@ -97,14 +94,15 @@ _HINTED = {
     "monitor.open": "open",
     "charts.pin": "pin",
     "look.logs": "logs",
+    "tab.right": "next tab",
     "panel.next": "next panel",
     "draft.add": "add",
     "socket.send": "send",
     "graph.bottleneck": "bottleneck",
     "graph.past": "past",
     "graph.next": "next problem",
-    "call.replay": "run again",
-    "schedule.fire": "run now",
+    "call.replay": "as a new run",
+    "schedule.fire": "now",
     "processor.resume": "resume",
     "agent.resume": "resume",
     "schedule.resume": "resume",
@@ -116,6 +114,7 @@ _HINTED = {
     "processors.versions": "versions",
     "processor.pause": "pause",
     "schedule.pause": "pause",
+    "network.start": "all",
     "agent.drain": "drain",
     "socket.pause": "pause",
     "panel.enlarge": "enlarge",
@@ -147,7 +146,6 @@ _RUNNING = frozenset(
         "socket.send",
         "look.edit",
         "call.edit",
-        "calls.edit",
     }
 )
 """Actions that run functions or lead to a change, which read-only mode refuses."""
@@ -186,9 +184,9 @@ def hints(
             continue
         if not (key := keymap.key_label(action)) or not _is_useful(action, target):
             continue
-        first = keymap.of(action)[0]
+        keys = keymap.of(action)
         # Of the actions that share a key, only the one that the key would run gets a hint.
-        if keymap.find(first, bound[first], target) is not action:
+        if keys and keymap.find(keys[0], bound[keys[0]], target) is not action:
             continue
         if action.id == "stage.more":
             key = f"{key} {keymap.key_label(action_by_id['stage.less'])}"

@@ -87,8 +87,6 @@ def _not_applicable(action: Action, target: Target, words: Words) -> str:
 
 def needs_confirmation(action: Action, targets: Sequence[Target], argument: str = "") -> bool:
     """Return whether an action needs a confirmation."""
-    if action.id == "queue.requeue" and all(target.document.get("dead") for target in targets):
-        return False  # the graph shows the failure, and how many dead letters the key retries
     to_nothing = action.id == "processor.scale" and argument.strip() == "0"
     return action.danger >= Danger.MODERATE or len(targets) > 1 or to_nothing
 

@@ -20,7 +20,6 @@ from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.dashboard import PAUSE, Dashboard, Sheet, Tile, columns, rows
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.tile_reads import TileFeed
-from flowctl.tui.core.view import title_and_note
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.textual_internals import call_after
 
@@ -123,7 +122,7 @@ class DetailedList(ListView, Dashboard):
         if (before and before.key) != (self._selected and self._selected.key):
             self._start_over(pause=PAUSE if before else 0.0)
 
-        self.tiles[0].title, self.tiles[0].note = title_and_note(self.headline())
+        self.tiles[0].title, self.tiles[0].note = self.title_and_note()
         super().paint_frame()
 
     def _start_over(self, pause: float) -> None:

@@ -27,8 +27,26 @@ from flowctl.tui.core.actions import Action, Group, Registry
 from flowctl.tui.core.targets import Target
 
 FILE = "keymap.toml"
-CHANGING = frozenset("ABCDKMPQRSX+-")
-"""The only keys that change something."""
+VERBS = {
+    "A": "add",
+    "B": "copy",
+    "C": "connect",
+    "D": "delete",
+    "K": "stop",
+    "M": "move",
+    "O": "approve",
+    "P": "pause or resume",
+    "Q": "retry",
+    "R": "restart",
+    "S": "set",
+    "X": "reject",
+    "+": "raise",
+    "-": "lower",
+}
+"""The only keys that change something, each with the verb that it has in all views.
+
+A change with another verb has no key: users enter the verb, as in `:purge`.
+"""
 NEVER = frozenset(
     {f"ctrl+{letter}" for letter in "hijmabzsq"}
     | {"ctrl+left_square_bracket", "ctrl+enter", "ctrl+space", "ctrl+at"}
@@ -63,14 +81,26 @@ _NEWER = frozenset(
         "view.networks",
         "view.processors",
         "view.events",
+        "tab.left",
+        "tab.right",
+        "call.edit",
+        "page.next",
+        "page.previous",
+        "page.unpin",
+        "agent.drain",
+        "agent.resume",
+        "rollout.promote",
     }
     | {f"network.{verb}" for verb in ("pause", "start", "restart", "stop", "rename", "copy")}
+    | {f"{kind}.{verb}" for kind in ("run", "approval") for verb in ("approve", "reject")}
 )
 """Actions that are newer than the first plugins: a plugin that has one of their keys keeps it."""
+_NEWER_CHANGING = "O"
+"""Earlier plugins may have this key although they change nothing."""
 
 _DELETED = ("network", "processor", "socket", "plug", "message")
 _SCROLLED = ("list", "text", "graph", "outline", "panel")
-_SIDEWAYS = ("move", "text", "tree", "users", "trace")
+_SIDEWAYS = ("move", "text", "tree", "trace", "tab")
 _LEFT: dict[str, tuple[str, ...]] = {f"{scope}.left": ("left", "h") for scope in _SIDEWAYS}
 """`l` shows logs, as in k9s; only the preset `vim` makes it the counterpart of `h`."""
 PRESETS: dict[str, dict[str, tuple[str, ...]]] = {
@@ -105,8 +135,11 @@ class Keymap:
         return self.keys.get(action.id, action.keys)
 
     def key_label(self, action: Action) -> str:
-        """Return the displayed name of the first key of an action."""
-        return format_key(self.of(action)[0]) if self.of(action) else ""
+        """Return the name of the first key of an action; for a change without one, its command."""
+        if keys := self.of(action):
+            return format_key(keys[0])
+
+        return f":{action.effect.verb}" if action.effect else ""
 
     def among(self, actions: Iterable[Action]) -> Keymap:
         """Return the keys where these actions are available.
@@ -151,12 +184,16 @@ def load(registry: Registry, path: Path | None, preset: str = "") -> Keymap:
     user_keys = document.get("keys", {})
     if not isinstance(user_keys, dict):
         raise source.wrong(["keys"], "[keys] must be a table of action IDs", remedy="id = [keys]")
+    own: dict[str, tuple[str, ...]] = {}
     for name, value in user_keys.items():
         its_keys = _own(registry, source, name, value, frozenset(keys.get(name, ())))
-        keys[registry[name].id] = its_keys
+        action_id = registry[name].id
+        own[action_id] = own.get(action_id, ()) + its_keys  # two former IDs may name one action
+
+    keys |= own
     if chosen == "plain":
         keys |= {action.id: _plain(keys.get(action.id, action.keys)) for action in registry}
-    return Keymap(keys, frozenset(registry[name].id for name in user_keys))
+    return Keymap(keys, frozenset(own))
 
 
 def _own(
@@ -200,11 +237,11 @@ def _key_conflict(action: Action, key: str, preset: frozenset[str]) -> tuple[str
 
 def is_safe(key: str) -> bool:
     """Return whether a key is not pressed by habit, so that it may change something."""
-    return key in CHANGING or is_function_key(key)
+    return key in VERBS or is_function_key(key)
 
 
 def _reserved_keys() -> str:
-    return " ".join(sorted(CHANGING, key=lambda key: (not key.isalpha(), key)))
+    return " ".join(VERBS)
 
 
 def _plain(keys: tuple[str, ...]) -> tuple[str, ...]:
@@ -224,7 +261,7 @@ def clash(
     for key in keys.of(action):
         if key in NEVER:
             return f"{format_key(key)} does not work in every terminal"
-        if (key in CHANGING) != changes:
+        if (key in VERBS) != changes and key != _NEWER_CHANGING:
             return (
                 f"{format_key(key)}: the keys {_reserved_keys()} are for changes only, "
                 "and changes use no others"

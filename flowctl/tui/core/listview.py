@@ -57,10 +57,10 @@ def with_task_names(full_board: Board, names: Mapping[Address, str]) -> Board:
 class ListView(View):
     """A live list of the objects of one kind."""
 
-    kind: ClassVar[str] = ""
+    kind = ""
     scopes = frozenset({"list", "object", "pick"})
     keeps_data = True
-    empty_text: ClassVar[str] = ""
+    empty_text = ""
     """The text of an empty list, with how to add an object."""
 
     shell_command: ClassVar[str] = ""
@@ -116,13 +116,38 @@ class ListView(View):
             # The names in a filter refer to columns and labels, which come with the rows.
             self.grid.filter = self.parse_filter(self.grid.filter.text, laid_out)
         self.grid.set_board(laid_out, stale=stale)
+        if self.main_screen.stage:
+            self.main_screen.stage.reconcile(self._processors().values())
+
         self.staged_changed()
+
+    def _processors(self) -> dict[str, Target]:
+        """Return the listed processors by the keys of their rows."""
+        targets = ((row.key, self.row_target(row)) for row in self.grid.board.rows)
+        return {key: target for key, target in targets if target.kind == "processor"}
+
+    def staged_changed(self) -> None:
+        """Show staged changes in the rows of processors."""
+        stage = self.main_screen.stage
+        chips = {
+            key: ("concurrency", staged.text)
+            for key, target in (self._processors() if stage else {}).items()
+            if (staged := stage.of(target.address))
+        }
+        if chips != self.grid.chips:
+            self.grid.chips = chips
+            self.grid.draw()
+
+    @property
+    def layout_name(self) -> str:
+        """The name of its table in `views.toml`."""
+        return self.view_name
 
     def _apply_layout(self, full_board: Board) -> Board:
         """Apply `views.toml` to a listing; if its settings are invalid, only report that."""
         try:
             layout = self.main_screen.cockpit.user_config.layouts.check_layout(
-                self.view_name, full_board
+                self.layout_name, full_board
             )
         except Misconfigured as error:
             self._layout_problem = error.message
@@ -137,7 +162,7 @@ class ListView(View):
 
     def apply_user_config(self) -> None:
         """Apply the order and the columns of `views.toml`."""
-        sort = self.main_screen.cockpit.user_config.layouts.of(self.view_name).sort
+        sort = self.main_screen.cockpit.user_config.layouts.of(self.layout_name).sort
         self.grid.order = SortOrder(sort.removeprefix("-"), sort[:1] == "-")
         if self.reading.at is not None:
             self.display_reading()

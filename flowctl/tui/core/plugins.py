@@ -34,7 +34,7 @@ from flowctl.output.render.basics.kinds import is_kind, kind_of
 from flowctl.services.operations import Danger
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import RENAMED
+from flowctl.tui.core.view_history import PAGED, RENAMED
 
 FILE = "plugins.toml"
 _FIELD = re.compile(r"\{([\w.-]+)\}")
@@ -53,6 +53,8 @@ _KEYS: Mapping[str, tuple[type, ...]] = {
     "terminal": (bool,),
 }
 PREFIX = "plugin."
+_STATES = PAGED | {"find"}
+"""Scopes of `describe` for a call or message, and of `runs` while the filter has a tag."""
 
 
 @dataclass(frozen=True)
@@ -189,8 +191,10 @@ def _action(
 ) -> Action:
     view = declaration.get("in", "")
     kinds = _as_list(declaration.get("on", []))
-    view = RENAMED.get(view, view)
-    if view and view not in views:
+    if view not in _STATES:
+        view = RENAMED.get(view, view)
+
+    if view and view not in views | _STATES:
         raise source.wrong(
             [name, "in"],
             f'{name}: unknown view "{view}"',

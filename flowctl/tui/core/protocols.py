@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Protocol
 
 from flowctl.base.clock import Clock
 from flowctl.base.config.settings import Settings
@@ -28,6 +28,7 @@ from flowctl.tui.core.keymap import Keymap
 from flowctl.tui.core.scale_staging import ScaleStaging
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
+from flowctl.tui.core.view_tabs import ViewTab
 from flowctl.tui.widgets.panels import Panel
 from flowctl.tui.widgets.prompt import Question
 from flowctl.tui.widgets.themes import ColorTheme
@@ -98,8 +99,8 @@ class Application(Protocol):
         """All actions."""
 
     @property
-    def views(self) -> Mapping[str, Any]:
-        """The classes of all views by name."""
+    def views(self) -> Mapping[str, ViewTab]:
+        """The tabs of all views by name."""
 
     @property
     def is_remote(self) -> bool:

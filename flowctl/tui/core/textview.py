@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, ClassVar
+from typing import Any
 
 from flowctl.base.text.formatting import plural
 from flowctl.errors import FlowError
@@ -75,7 +75,7 @@ class TextView(SearchableView):
     """Lines about one object. Readers return lines."""
 
     period = 2.0
-    wraps: ClassVar[bool] = False
+    wraps = False
     """Whether long lines are wrapped at first."""
 
     def __init__(self, location: ViewLocation) -> None:

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any, ClassVar, cast
 
+from textual import events
 from textual.message import Message
 from textual.widget import Widget
 
@@ -20,10 +21,15 @@ from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.actions import Action, Group, Handler, on, worded
 from flowctl.tui.core.background_reads import FeedReading, Link, PeriodicReader, Read, is_outage
+from flowctl.tui.core.bars import span_at
 from flowctl.tui.core.protocols import ViewScreen
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view_history import ViewLocation
+from flowctl.tui.core.view_history import ViewLocation, view_name
+from flowctl.tui.core.view_tabs import ViewTab, title_among
 from flowctl.tui.widgets.canvas import Canvas, Scrollable
+
+_FRAME_AROUND_TEXTS = 9
+"""Cells of the top border that are neither title nor note."""
 
 
 class View(Widget, inherit_bindings=False):
@@ -35,16 +41,8 @@ class View(Widget, inherit_bindings=False):
     View > .framed { layer: content; margin: 1 2 1 1; }
     """
 
-    view_name: ClassVar[str] = ""
-    """Its name in commands and breadcrumbs."""
-    aliases: ClassVar[tuple[str, ...]] = ()
-    """Synonyms of the name."""
-    summary: ClassVar[str] = ""
-    """What it shows, in the words of recipes; show it with `description`."""
     signs: ClassVar[tuple[tuple[str, str], ...]] = ()
     """Symbols with their meaning, for the help."""
-    key: ClassVar[str] = ""
-    """The key that opens it, if any; a tab also has its number."""
     first_hints: ClassVar[tuple[str, ...]] = ()
     """The IDs of the actions whose hints matter more here than elsewhere."""
     filter_hint: ClassVar[str] = ""
@@ -56,10 +54,6 @@ class View(Widget, inherit_bindings=False):
     """
     period: float = 1.0
     """Seconds between two reads; with 0, it reads again only on request or after an hour."""
-    needs_object: ClassVar[bool] = False
-    """Whether it needs an object."""
-    accepts_object: ClassVar[bool] = False
-    """Whether it accepts an object: `:logs proc/parse` beside `:logs`."""
     keeps_data: ClassVar[bool] = False
     """Whether its last data is shown again when the user returns."""
     shows_one_network: ClassVar[bool] = False
@@ -80,6 +74,8 @@ class View(Widget, inherit_bindings=False):
     def __init__(self, location: ViewLocation) -> None:
         super().__init__()
         self.location = location
+        self.view_name = location.view
+        """The name of the tab that it shows."""
         self.reading = FeedReading()
         self.answered = False
         """Whether the first read has ended, successfully or not."""
@@ -116,11 +112,49 @@ class View(Widget, inherit_bindings=False):
     @property
     def description(self) -> str:
         """What it shows, in the user's words."""
-        return worded(self.summary, self.main_screen.words)
+        return worded(self.tab.summary, self.main_screen.words)
+
+    @property
+    def tab(self) -> ViewTab:
+        """The tab that it shows."""
+        return self.main_screen.cockpit.views[self.view_name]
+
+    def tab_locations(self) -> list[ViewLocation]:
+        """Return the tabs of its view that fit its object, or its lack of one; none if only one."""
+        cockpit = self.main_screen.cockpit
+        about = self.location.about
+
+        def fits(tab: ViewTab) -> bool:
+            if about is None:
+                return not tab.needs_object
+
+            look = cockpit.registry.get(f"look.{tab.name}")
+            return look is not None and look.applies(about.kind) and about.kind != "message"
+
+        view = self.tab.view
+        names = [tab.name for tab in cockpit.views.values() if tab.view == view and fits(tab)]
+        has_others = len(names) > 1 and self.view_name in names and not self.is_beside
+        return [ViewLocation(name, about) for name in names] if has_others else []
+
+    def tab_scopes(self) -> frozenset[str]:
+        """Return the scopes that its tab adds; the list of one object has no other tabs."""
+        unused = {"tabs"} if self.location.about else set()
+        return self.tab.own_scopes - unused | {self.view_name}
 
     def headline(self) -> list[Span]:
         """Return the heading; before the first data, the description."""
         return self.heading() if self.reading.at is not None else [Span(self.description, Tone.DIM)]
+
+    def title_and_note(self) -> tuple[list[Span], list[Span]]:
+        """Return the texts of the frame; the title is between the names of the other tabs."""
+        title, note = _split_heading(self.headline())
+        names = [location.view for location in self.tab_locations()]
+        if not names:
+            return title, note
+
+        room = self.size.width - _FRAME_AROUND_TEXTS - sum(len(span.text) for span in note)
+        labels = [view_name(name, self.main_screen.words) for name in names]
+        return title_among(title, labels, names.index(self.view_name), room), note
 
     def target(self) -> Target | None:
         """Return the object under the cursor."""
@@ -195,9 +229,9 @@ class View(Widget, inherit_bindings=False):
         if not self.frame.is_attached:
             return
         width, height = self.size
-        spans = self.headline()
+        title, note = self.title_and_note()
         error = self.reading.error if self.reading.at is None else None
-        state = (width, height, spans, self.body.extent, error and error.message)
+        state = (width, height, title, note, self.body.extent, error and error.message)
         if state == self._frame_state:
             return
         self._frame_state = state
@@ -206,7 +240,7 @@ class View(Widget, inherit_bindings=False):
         if error is not None:
             advice = "retrying every second" if is_outage(error) else error.remedy
             lines = centered(f"{error.message}; {advice}", *inside(width, height), Tone.BAD)
-        frame = box(lines, width, height, *title_and_note(spans), focused=not self.is_beside)
+        frame = box(lines, width, height, title, note, focused=not self.is_beside)
         top, total = self.body.extent
         self.frame.paint(with_scroll_bar(frame, top, self.body.page, total))
 
@@ -229,6 +263,21 @@ class View(Widget, inherit_bindings=False):
     def on_scrollable_menu_requested(self) -> None:
         """List the actions of what was clicked with the right button."""
         self.main_screen.run(self.main_screen.cockpit.registry["actions"])
+
+    def on_click(self, event: events.Click) -> None:
+        """Open the tab whose name in the frame was clicked."""
+        x, y = event.screen_offset - self.region.offset
+        spans = self.frame.lines[0].spans if y == 0 and self.frame.lines else ()
+        number, _ = span_at(spans, x)
+        for location in self.tab_locations() if number >= 0 else ():
+            if spans[number].text == view_name(location.view, self.main_screen.words):
+                self.main_screen.navigation.go(location)
+
+    def do_next_view_tab(self, step: int) -> None:
+        """Open the next or the previous tab."""
+        locations = self.tab_locations()
+        here = [location.view for location in locations].index(self.view_name)
+        self.main_screen.navigation.go(locations[(here + step) % len(locations)])
 
     def do_enter(self) -> None:
         """Open the object under the cursor."""
@@ -326,7 +375,7 @@ class View(Widget, inherit_bindings=False):
             self._feed.period = self.period or 3600.0
 
 
-def title_and_note(heading: list[Span]) -> tuple[list[Span], list[Span]]:
+def _split_heading(heading: list[Span]) -> tuple[list[Span], list[Span]]:
     """Split a heading before the first span that begins with two spaces."""
     end = next((n for n, span in enumerate(heading) if span.text.startswith("  ")), len(heading))
     title = [

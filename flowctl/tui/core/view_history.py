@@ -18,8 +18,31 @@ from flowctl.tui.core.targets import Target
 
 FORMER_LIFE = "former life"
 """The filter that opens logs at the end of the previous worker."""
-RENAMED = {"pulse": "overview", "flows": "networks"}
-"""Former names of views, which commands and settings of users may still contain."""
+_OTHER_NAMES = {
+    "overview": ("pulse",),
+    "graph": ("g", "topology"),
+    "schedules": ("cron",),
+    "runs": ("traces", "find"),
+    "approvals": ("inbox",),
+    "errors": ("failures", "dead"),
+    "hosts": ("agents", "nodes", "top"),
+    "logs": ("log",),
+    "monitor": ("pages",),
+    "stats": ("charts",),
+    "networks": ("flows", "fl"),
+    "rollouts": ("canaries",),
+    "clusters": ("contexts",),
+    "events": ("feed",),
+    "history": ("journal", "changes"),
+    "tree": ("xray",),
+    "users": ("used-by",),
+    "describe": ("call", "message"),
+    "source": ("commits",),
+}
+RENAMED = {other: name for name, others in _OTHER_NAMES.items() for other in others}
+"""Synonyms and former names of views, which commands and settings of users may contain."""
+PAGED = frozenset({"call", "message"})
+"""The kinds that `describe` shows as a page instead of a sheet."""
 _ID = re.compile(r"[0-9a-f]{32}")
 
 
@@ -28,7 +51,7 @@ class ViewLocation:
     """A view with its object and filter."""
 
     view: str
-    """The name of the view."""
+    """The name of the view, or of one of its tabs."""
     about: Target | None = None
     """The object that it shows, if any."""
     filter: str = ""
@@ -50,10 +73,26 @@ class ViewLocation:
         if self.about is None:
             return view_name(self.view, words)
         name = _ID.sub(lambda match: match[0][:12], self.about.address)
-        view = "" if self.view == self.about.kind else self.view
+        view = "" if self.view == "describe" and self.about.kind in PAGED else self.view
         # The address of a socket names a task just as well.
         kind = "" if self.about.kind == "socket" else words.of(self.about.kind)
         return f"{kind} {name} {view}".strip()
+
+
+def location_of(view: str, target: Target) -> ViewLocation:
+    """Return the location of a view about an object, without its data, which would be outdated.
+
+    A message is named `QUEUE ID` there. It has no YAML, and its timeline is that of its run.
+    """
+    if target.kind != "message":
+        return ViewLocation(view, Target(target.kind, target.name, target.network))
+
+    if view == "trace" and (run_id := target.document.get("run_id")):
+        return ViewLocation(view, Target("run", str(run_id)))
+
+    queue = target.document.get("queue", "")
+    about = Target("message", f"{queue} {target.name}".strip(), target.network)
+    return ViewLocation("describe", about)
 
 
 def view_name(view: str, words: Words) -> str:
@@ -109,6 +148,13 @@ class History:
         self._at = len(self._visits) - 1
         self._trail = [*self._trail, location] if inside else [location]
         return self.here
+
+    def turn(self, location: ViewLocation) -> Visit:
+        """Go to another tab of the present view, which takes its place in the breadcrumbs."""
+        parents = self._trail[:-1]
+        visit = self.go(location, inside=False)
+        self._trail = [*parents, location]
+        return visit
 
     def step(self, step: int) -> Visit | None:
         """Go back (-1) or forward (1); None at the end."""

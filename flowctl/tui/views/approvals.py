@@ -66,9 +66,6 @@ class _InboxGrid(Grid):
 class Approvals(ListView):
     """A row for each call, oldest first."""
 
-    view_name = "approvals"
-    aliases = ("inbox",)
-    summary = "Calls that wait for a decision"
     empty_text = "no call waits for a decision; `app.approval(...)` or `type: approval` holds calls"
     kind = "approval"
 
@@ -76,8 +73,8 @@ class Approvals(ListView):
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
         return (
-            _decision("approve", "A", Verdict.APPROVED),
-            _decision("reject", "R", Verdict.REJECTED),
+            _decision("approve", "O", Verdict.APPROVED),
+            _decision("reject", "X", Verdict.REJECTED),
         )
 
     grid: _InboxGrid

@@ -1,38 +1,30 @@
-"""The list of calls, the page of one call, and operations such as replay and retry."""
+"""The list of calls, and operations such as replay and retry."""
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Sequence
-from datetime import datetime
 from typing import Any
 
 from msgspec.structs import replace
-from textual.message import Message
 
-from flowctl.base.text.formatting import age, plural, printable
+from flowctl.base.text.formatting import plural
 from flowctl.errors import FlowError
 from flowctl.model.calls.call_queries import MOST_COUNTED, CallFilter
-from flowctl.model.calls.calls import Call
 from flowctl.model.calls.replay_plans import ReplayPlan
 from flowctl.model.calls.values import Value
 from flowctl.model.states import TERMINAL, CallStatus
-from flowctl.model.summaries import CallRecords
 from flowctl.output.presenters import kinds
 from flowctl.output.presenters.selection import Selection
 from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.listing import Board, board, in_order, rows_to_read
-from flowctl.output.render.basics.table import builtin
 from flowctl.output.render.basics.tones import Tone
-from flowctl.output.render.calls.callpage import call_lines
 from flowctl.output.render.calls.replay_plans import plan_text
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.services.calls import (
     calls,
     earlier_replays,
     handled_failures,
-    queued,
     repeating,
     replays,
     retrying,
@@ -46,8 +38,8 @@ from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.confirmation import warning_lines
 from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.protocols import ViewScreen
 from flowctl.tui.core.targets import Target, line
-from flowctl.tui.core.textview import TextView
 from flowctl.tui.core.view import View
 from flowctl.tui.widgets.prompt import Question
 
@@ -137,7 +129,7 @@ _FAILED = _status(CallStatus.FAILED)
 CHANGES = (
     change(
         "call.replay",
-        "R",
+        "",
         "replay: run the call again as a new run",
         Danger.MODERATE,
         Effect(command("replay"), _replay, "replay", preview=_replay_preview),
@@ -147,15 +139,15 @@ CHANGES = (
         "call.retry",
         "Q",
         "retry the failed call in its run",
-        Danger.MILD,
+        Danger.MODERATE,
         Effect(command("errors retry"), _retry, "retry", preview=_retry_preview),
         lambda target: _FAILED(target) and not target.is_caught,
     ),
     change(
         "call.again",
-        "A",
+        "",
         "run the call again with a new input",
-        Danger.MILD,
+        Danger.MODERATE,
         Effect(_again_line, _again, "again", argument="input as JSON", preview=_retry_preview),
         _ENDED,
     ),
@@ -174,7 +166,7 @@ CHANGES = (
     ),
     change(
         "version.replay",
-        "Q",
+        "",
         "replay the calls that this version ran",
         Danger.MODERATE,
         Effect(
@@ -187,63 +179,39 @@ CHANGES = (
 )
 
 
-class Repeating(View):
-    """Shared by the views of calls: edits the input of a call in the prompt."""
+def _edit_input(view: View) -> None:
+    """Read the input of the selected call, and let the user change it in the prompt."""
+    screen = view.main_screen
+    target = view.target()
+    assert target is not None, "the action applies only to calls"
 
-    class Given(Message, bubble=False):
-        """The input of a call was read, or failed to be read."""
+    def read(control: Control) -> None:
+        given = repeating.read_input(control, calls.find(control, target.name))
+        view.call_later(_prompt_for_input, screen, target, given)
 
-        def __init__(self, target: Target, text: str, why: str = "", body: bytes = b"") -> None:
-            super().__init__()
-            self.target = target
-            self.text = text
-            self.why = why
-            self.body = body
+    def report(error: FlowError) -> None:
+        view.call_later(screen.show_message, error.message, Tone.WARN)
 
-    def do_edit(self) -> None:
-        """Read the input of the selected call."""
-        target = self.target()
-        if target is None or target.kind != "call":
-            self.main_screen.show_message("no call is selected", Tone.WARN)
-            return
+    screen.threads.submit(read, report)
 
-        def job(control: Control) -> None:
-            try:
-                given = repeating.read_input(control, calls.find(control, target.name))
-            except FlowError as error:
-                self.post_message(Repeating.Given(target, "", error.message))
-            else:
-                text = _editable(given)
-                why = (
-                    ""
-                    if text
-                    else "the input cannot be edited in one line; use flowctl replay --edit"
-                )
-                self.post_message(Repeating.Given(target, text, why, given.body))
 
-        self.main_screen.threads.submit(job)
+def _prompt_for_input(screen: ViewScreen, target: Target, given: Value) -> None:
+    former_text = _editable(given)
+    if not former_text:
+        why = "the input cannot be edited in one line; use flowctl replay --edit"
+        screen.show_message(why, Tone.WARN)
+        return
 
-    def on_repeating_given(self, event: Given) -> None:
-        """Prompt for the new input."""
-        if event.why:
-            self.main_screen.show_message(event.why, Tone.WARN)
-            return
-        action = self.main_screen.cockpit.registry["call.again"]
-        target = event.target
+    def on_edited(text: str) -> None:
+        if text.strip() == former_text:
+            screen.show_message("input unchanged: enter :replay to run the call again as it is")
+        elif text.strip():
+            # The prompt had no marks of unset pydantic fields; unchanged fields get them back.
+            edited = with_marks(given.body, text.strip().encode()).decode()
+            action = screen.cockpit.registry["call.again"]
+            screen.action_runner.start_with(action, [target], argument=edited)
 
-        def on_edited(text: str) -> None:
-            if text.strip() == event.text:
-                self.main_screen.show_message(
-                    "input unchanged: press R to run the call again as it is"
-                )
-            elif text.strip():
-                # The prompt had no marks of unset pydantic fields; unchanged fields get them back.
-                edited = with_marks(event.body, text.strip().encode()).decode()
-                self.main_screen.action_runner.start_with(action, [target], argument=edited)
-
-        self.main_screen.open_prompt(
-            Question(sign="run again with: ", done=on_edited, start=event.text)
-        )
+    screen.open_prompt(Question(sign="run again with: ", done=on_edited, start=former_text))
 
 
 def _editable(given: Value) -> str:
@@ -255,16 +223,12 @@ def _editable(given: Value) -> str:
     return text if len(text) <= _LONGEST else ""
 
 
-class CallsView(ListView, Repeating):
+class CallsView(ListView):
     """A row for each call, newest first."""
 
-    view_name = "calls"
-    aliases = ()
     empty_text = "no calls on record; press `J` on a card in the graph, or enter `:send TASK JSON`"
-    summary = "Recent calls: status, duration and errors"
-    key = "9"
     kind = "call"
-    accepts_object = takes_selectors = True
+    takes_selectors = True
 
     @staticmethod
     def actions() -> tuple[Action, ...]:
@@ -272,13 +236,13 @@ class CallsView(ListView, Repeating):
         return (
             *CHANGES,
             Action(
-                "calls.edit",
+                "call.edit",
                 ("e",),
                 "edit the input and run the call again",
                 Group.LOOK,
-                "calls",
+                "object",
                 _CALL,
-                handler=on(Repeating, lambda view: view.do_edit()),
+                handler=on(View, _edit_input),
             ),
         )
 
@@ -412,66 +376,3 @@ def _about(which: CallFilter, about: Target) -> CallFilter:
             return replace(which, socket=socket, status=(CallStatus.FAILED,), text=kind)
         case _:
             return which
-
-
-def _running_note(call: Call, now: datetime) -> Span:
-    since = f" for {age(call.started_at, now)}" if call.started_at else ""
-    host = f" on {printable(call.agent)}" if call.agent else ""
-    return Span(f"  running{since}{host}", Tone.GOOD)
-
-
-class CallView(TextView, Repeating):
-    """Everything about one call."""
-
-    view_name = "call"
-    summary = "One call: failure, input, result and times"
-    wraps = True
-    scopes = frozenset({"text", "object"})
-    needs_object = True
-
-    @staticmethod
-    def actions() -> tuple[Action, ...]:
-        """Return its actions."""
-        return (
-            Action(
-                "call.edit",
-                ("e",),
-                "edit the input and run the call again",
-                Group.LOOK,
-                "call",
-                _CALL,
-                handler=on(Repeating, lambda view: view.do_edit()),
-            ),
-        )
-
-    def reader(self) -> Read:
-        """Read all records of the call."""
-        about = self.location.about
-        assert about is not None
-        return lambda control: queued.records(control, calls.find(control, about.name))
-
-    def lines(self, value: Any) -> Sequence[Line]:
-        """Return the page as lines."""
-        return call_lines(value, self.main_screen.words)
-
-    def heading(self) -> list[Span]:
-        """Add for how long, and on which host, a running call has been running."""
-        title, *notes = super().heading()
-        records: CallRecords | None = self.reading.value
-        if records and records.call.status is CallStatus.RUNNING and self.reading.at:
-            notes.insert(0, _running_note(records.call, self.reading.at))
-        return [title, *notes]
-
-    def target(self) -> Target | None:
-        """Return the call, as it was read."""
-        about = self.location.about
-        records = self.reading.value
-        if about is None or not isinstance(records, CallRecords):
-            return about
-        return Target("call", records.call.id, records.call.network, builtin(records.call))
-
-    def command(self) -> str:
-        """Return the same as a command."""
-        return line(
-            "flowctl", "show", "call", self.location.about.name if self.location.about else ""
-        )

@@ -3,91 +3,156 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from datetime import datetime
 from math import ceil
-from typing import Any
+from typing import Any, NamedTuple
 
-from flowctl.base.text.formatting import clock_time, printable
+from flowctl.base.text.formatting import age, clock_time, printable
+from flowctl.model.addresses import QueueName, is_dead, network_of
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.messages import Failure, Message
+from flowctl.model.states import CallStatus
+from flowctl.model.summaries import CallRecords
 from flowctl.output.presenters.kinds import sheet
 from flowctl.output.render.basics import lines as text
 from flowctl.output.render.basics.boxes import beside, fit
 from flowctl.output.render.basics.lines import Line, Span
-from flowctl.output.render.basics.table import Sheet, Table, single
+from flowctl.output.render.basics.table import Sheet, Table, builtin, single
 from flowctl.output.render.basics.text_width import pad, size
 from flowctl.output.render.basics.tones import Tone, tone_of
 from flowctl.output.render.basics.yaml import to_yaml
+from flowctl.output.render.calls.callpage import call_lines
+from flowctl.output.render.calls.messagepage import message_lines
+from flowctl.services.calls import calls, failures, queued
+from flowctl.services.control import Control
 from flowctl.tui.core.background_reads import Link, Read
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.textview import TextView
+from flowctl.tui.core.view_history import PAGED, ViewLocation
+from flowctl.tui.views.queued import find
 
 _LEAST_ROWS = 4
 _NESTED = ("spec", "source", "resources", "sockets", "processors", "plugs")
 """The fields of a document that consist of further fields."""
 
 
-class Detail(TextView):
-    """Details of one object; actions use the values of its sheet."""
+class _Letter(NamedTuple):
+    message: Message
+    queue: QueueName
+    failure: Failure | None
+
+
+class Describe(TextView):
+    """Details of one object, or in the tab `yaml` its document. Actions use these values.
+
+    Calls and messages have pages with their inputs and failures; all other objects have a sheet.
+    """
 
     scopes = frozenset({"text", "object"})
-    needs_object = True
+
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
+        self._is_yaml = location.view == "yaml"
+        self._about = _about(self)
+        self.wraps = self.pager.wrap = self._about.kind in PAGED and not self._is_yaml
+
+        if self._about.kind == "message":
+            self.period = 0.0  # reading a queue is expensive for the broker
+
+    @property
+    def active_scopes(self) -> frozenset[str]:
+        """Add `call` or `message`, which plugins may name."""
+        return super().active_scopes | (PAGED & {self._about.kind})
 
     def reader(self) -> Read:
-        """Read its sheet."""
-        about = _about(self)
+        """Read the message, all records of the call, or else the sheet."""
+        about = self._about
+        if about.kind == "message":
+            return lambda control: _read_letter(control, about.name)
+
+        if about.kind == "call" and not self._is_yaml:
+            return lambda control: queued.records(control, calls.find(control, about.name))
+
         return lambda control: sheet(control, about.kind, about.address)
 
-    def target(self) -> Target:
-        """Return the object, as it was read."""
-        about = _about(self)
-        details = self.reading.value
-        document = details.document if isinstance(details, Sheet) else {}
-        if about.kind == "run" and document:
-            document = {**document["run"], "approvals": document["approvals"]}
-        return Target(about.kind, about.name, about.network, document)
-
-
-class Describe(Detail):
-    """Details of one object as a sheet."""
-
-    view_name = "describe"
-    summary = "All details of one object"
-
     def lines(self, value: Any) -> Sequence[Line]:
-        """Return the sheet as lines."""
+        """Return the page, the sheet, or the document without its empty fields."""
+        if isinstance(value, _Letter):
+            return message_lines(value.message, value.queue, self.main_screen.now(), value.failure)
+
+        if isinstance(value, CallRecords):
+            return call_lines(value, self.main_screen.words)
+
+        if self._is_yaml:
+            return [yaml_line(row) for row in to_yaml(_filled(single(value))).splitlines()]
+
         return sheet_lines(value, self.pager.size.width - 1)
 
     def on_resize(self) -> None:
         """Arrange the properties for the new width."""
-        if self.reading.value is not None:
+        if isinstance(self.reading.value, Sheet):
             self.call_after_refresh(self.show, self.reading.value, stale=False)
 
+    def heading(self) -> list[Span]:
+        """Add for how long, and on which host, a running call has been running."""
+        title, *notes = super().heading()
+        records = self.reading.value
+        is_running = isinstance(records, CallRecords) and records.call.status is CallStatus.RUNNING
+        if is_running and self.reading.at:
+            notes.insert(0, _running_note(records.call, self.reading.at))
+
+        return [title, *notes]
+
+    def target(self) -> Target:
+        """Return the object, as it was read."""
+        about = self._about
+        value = self.reading.value
+        if about.kind == "message":
+            queue, _, name = about.name.partition(" ")
+            fields = {"queue": queue, "id": name, "run_id": value.message.run_id if value else ""}
+            return Target("message", name, network_of(QueueName(queue)), fields)
+
+        if isinstance(value, CallRecords):
+            return Target("call", value.call.id, value.call.network, builtin(value.call))
+
+        document = value.document if isinstance(value, Sheet) else {}
+        if about.kind == "run" and document:
+            document = {**document["run"], "approvals": document["approvals"]}
+
+        return Target(about.kind, about.name, about.network, document)
+
+    def do_enter(self) -> None:
+        """Open what the object contains; a call or message is open already."""
+        if self._is_yaml or self._about.kind not in PAGED:
+            super().do_enter()
+
     def command(self) -> str:
         """Return the same as a command."""
-        about = _about(self)
-        return line("flowctl", "show", about.kind, about.address)
+        about = self._about
+        if about.kind == "message":
+            return line("flowctl", "queue", "peek", about.name.partition(" ")[0], "--full")
+
+        options = ["-o", "yaml"] if self._is_yaml else []
+        return line("flowctl", "show", about.kind, about.address, *options)
 
 
-class Yaml(Detail):
-    """The document of one object, as YAML."""
+def _read_letter(control: Control, queue_and_id: str) -> _Letter:
+    """Find a message in its queue; of a dead letter also the failure."""
+    queue_name, _, name = queue_and_id.partition(" ")
+    queue = QueueName(queue_name)
+    failure = failures.of_letter(control, name) if is_dead(queue) else None
+    return _Letter(find(control, queue, name), queue, failure)
 
-    view_name = "yaml"
-    summary = "One object as YAML"
 
-    def lines(self, value: Any) -> Sequence[Line]:
-        """Return the document as lines, without its empty fields."""
-        return [yaml_line(row) for row in to_yaml(_filled(single(value))).splitlines()]
-
-    def command(self) -> str:
-        """Return the same as a command."""
-        about = _about(self)
-        return line("flowctl", "show", about.kind, about.address, "-o", "yaml")
+def _running_note(call: Call, now: datetime) -> Span:
+    since = f" for {age(call.started_at, now)}" if call.started_at else ""
+    host = f" on {printable(call.agent)}" if call.agent else ""
+    return Span(f"  running{since}{host}", Tone.GOOD)
 
 
 class CommandOutput(TextView):
     """The output of a flowctl command or of another program, which ran once."""
 
-    view_name = "output"
-    summary = "The output of a command"
-    needs_object = True
     period = 0.0
 
     def listen(self) -> None:

@@ -180,11 +180,7 @@ class _Reading(NamedTuple):
 class Failures(DetailedList):
     """A row for each socket and exception, and below them the latest call of the selected one."""
 
-    view_name = "errors"
-    key = "!"
-    aliases = ("failures", "dead")
     empty_text = "no failures to repair; those that compositions have caught are in their runs"
-    summary = "Failed calls by task and exception, with their inputs"
     kind = "failure"
     shell_command = "errors"
     period = 2.0

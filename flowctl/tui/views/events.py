@@ -22,16 +22,16 @@ from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
-from flowctl.tui.core.view import switch
 from flowctl.tui.core.view_history import ViewLocation
 
 _ROWS = 500
-_EVENT = frozenset({"event"})
 _CHANGE = frozenset({"change"})
 
 
 class EventList(ListView):
     """A table with the newest row first; while following, the cursor stays there."""
+
+    scopes = ListView.scopes | {"feed"}
 
     def __init__(self, location: ViewLocation) -> None:
         super().__init__(location)
@@ -67,6 +67,10 @@ class EventList(ListView):
         super().recall(memory)
         self.following = memory.get("following", True)
 
+    def do_other(self) -> None:
+        """Switch between events and changes."""
+        self.main_screen.navigation.do_view("history" if self.kind == "event" else "events")
+
     def do_follow(self) -> None:
         """Follow new entries, or pause."""
         self.following = not self.following
@@ -90,29 +94,8 @@ class EventList(ListView):
 class Events(EventList):
     """A row for each event; Enter opens its object."""
 
-    view_name = "events"
-    aliases = ("feed",)
-    summary = "Events, newest first; Tab shows the change history"
-    key = '"'
     kind = "event"
     empty_text = "no events; daemons record here what they start, stop and notice"
-    accepts_object = True
-
-    @staticmethod
-    def actions() -> tuple[Action, ...]:
-        """Return its actions."""
-        return (
-            Action(
-                "feed.follow",
-                ("s",),
-                "follow new entries, or pause",
-                Group.LOOK,
-                "events",
-                _EVENT,
-                handler=on(EventList, lambda view: view.do_follow()),
-            ),
-            switch("feed.other", ("tab",), "show the change history", "history", scope="events"),
-        )
 
     def reader(self) -> Read:
         """Read the newest events, of one object or of all."""
@@ -155,9 +138,6 @@ def _events(control: Control, which: events.EventQuery) -> Board:
 class History(EventList):
     """A row for each change with its command."""
 
-    view_name = "history"
-    aliases = ("journal", "changes")
-    summary = "Changes made by users, with command; undo and redo"
     kind = "change"
     shell_command = "history"
     empty_text = "no changes; every change of a user is listed here with its command"
@@ -167,15 +147,23 @@ class History(EventList):
         """Return its actions."""
         return (
             Action(
-                "journal.follow",
+                "feed.follow",
                 ("s",),
                 "follow new entries, or pause",
                 Group.LOOK,
-                "history",
-                _CHANGE,
+                "feed",
+                frozenset({"event", "change"}),
                 handler=on(EventList, lambda view: view.do_follow()),
             ),
-            switch("journal.other", ("tab",), "show the events", "events", scope="history"),
+            Action(
+                "feed.other",
+                ("tab",),
+                "switch between events and changes",
+                Group.VIEWS,
+                "feed",
+                handler=on(EventList, lambda view: view.do_other()),
+                switches_view=True,
+            ),
             Action(
                 "journal.command",
                 ("e",),

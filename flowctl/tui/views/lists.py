@@ -1,48 +1,26 @@
-"""Simple tables: deployments, sockets, plugs, waits, schedulers and channels."""
+"""The lists that only show the table of a kind, such as processors and plugs."""
 
 from __future__ import annotations
 
-from flowctl.output.render.basics.kinds import plural_of
+from flowctl.output.render.basics.kinds import kind_of
 from flowctl.tui.core.listview import ListView
-from flowctl.tui.core.view import View
+from flowctl.tui.core.view_history import ViewLocation
+
+_EMPTY_TEXTS = {
+    "deployment": "no deployments; the scheduler creates them for running processors",
+    "plug": "no plugs; in the graph, `C` connects two processors",
+    "wait": "nothing waits for a limit, a decision, values or a delay",
+    "scheduler": "no schedulers; `flowctl up -d` starts one",
+    "channel": "no stored channels; `flowctl alerts set-channel NAME` adds one",
+    "schedule": "no schedules; `flowctl schedule set` or `cron` and `every` in a recipe add one",
+    "rollout": "no rollouts; `flowctl apply --canary 10%` begins one",
+}
 
 
-def _listing(kind_name: str, description: str, empty_text: str = "") -> type[View]:
-    class Listing(ListView):
-        view_name = plural_of(kind_name)
-        summary = description
-        kind = kind_name
+class Listing(ListView):
+    """A row for each object of the kind after which the tab is named."""
 
-    Listing.empty_text = empty_text
-    Listing.__name__ = Listing.__qualname__ = plural_of(kind_name).capitalize()
-    return Listing
-
-
-LISTED = (
-    _listing(
-        "deployment",
-        "Deployments: concurrency assigned to each agent",
-        "no deployments; the scheduler creates them for running processors",
-    ),
-    _listing("socket", "Sockets of processors: task, schedule, queue"),
-    _listing(
-        "plug",
-        "Plugs: connections between sockets",
-        "no plugs; in the graph, `C` connects two processors",
-    ),
-    _listing(
-        "wait",
-        "Who waits for what: held calls, missing values and delays",
-        "nothing waits for a limit, a decision, values or a delay",
-    ),
-    _listing(
-        "scheduler",
-        "Schedulers: the leader and its standbys",
-        "no schedulers; `flowctl up -d` starts one",
-    ),
-    _listing(
-        "channel",
-        "Channels that receive alerts",
-        "no stored channels; `flowctl alerts set-channel NAME` adds one",
-    ),
-)
+    def __init__(self, location: ViewLocation) -> None:
+        super().__init__(location)
+        self.kind = kind_of(location.view)
+        self.empty_text = _EMPTY_TEXTS.get(self.kind, "")

@@ -48,10 +48,6 @@ _STAMPS = {"time": "full", "full": "none", "none": "time"}
 class Logs(SearchableView):
     """All logs, or those of one object."""
 
-    view_name = "logs"
-    aliases = ("log",)
-    summary = "Logs of daemons, workers and functions on all hosts"
-    accepts_object = True
     period = 0.5
 
     @staticmethod

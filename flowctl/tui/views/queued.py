@@ -1,25 +1,22 @@
-"""The messages of a queue, read without removing them, and the page of one message.
+"""The messages of a queue, read without removing them.
 
-The target of a message's page is named `QUEUE ID`. A group of failures is named `SOCKET EXCEPTION`,
-and stands here for all dead letters of that socket.
+A group of failures is named `SOCKET EXCEPTION`, and stands here for the dead letters of that socket.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from flowctl.base.text.formatting import plural
 from flowctl.errors import NotFound
 from flowctl.model.addresses import QueueName, address_of, is_dead, network_of
-from flowctl.model.calls.messages import Failure, Message
+from flowctl.model.calls.messages import Message
 from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.listing import Board, Row, board, in_order
 from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.calls.call_tables import messages
-from flowctl.output.render.calls.messagepage import message_lines
-from flowctl.services.calls import failures, handled_failures
+from flowctl.services.calls import handled_failures
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.queues import backlog, queues
@@ -28,9 +25,7 @@ from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.confirmation import warning_lines
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
-from flowctl.tui.core.textview import TextView
-from flowctl.tui.core.view import View, opens
-from flowctl.tui.core.view_history import ViewLocation
+from flowctl.tui.core.view import opens
 
 ROWS = 200
 """The maximum number of messages that are listed, oldest first."""
@@ -98,7 +93,7 @@ CHANGES = (
         "message.requeue",
         "Q",
         "retry: send the dead letter back to its socket",
-        Danger.MILD,
+        Danger.MODERATE,
         Effect(
             command("queue retry", lambda target, _: [_queue(target), target.name]),
             _requeue,
@@ -120,41 +115,11 @@ class Peeked:
     """The number of messages in the queue; `board` has at most `ROWS` of them."""
 
 
-class AboutMessages(View):
-    """Shared by the views of messages."""
-
-    def do_open(self, view_name: str) -> None:
-        """Open the page of a message instead of a detail sheet."""
-        if view_name in ("describe", "yaml"):
-            self.do_enter()
-        elif view_name == "trace":
-            self.do_trace()
-        else:
-            super().do_open(view_name)
-
-    def do_enter(self) -> None:
-        """Open the selected message."""
-        target = self.target()
-        if target is not None and target.kind == "message":
-            about = Target("message", f"{_queue(target)} {target.name}", target.network)
-            self.main_screen.navigation.go(ViewLocation("message", about), inside=True)
-
-    def do_trace(self) -> None:
-        """Open the run of the message."""
-        target = self.target()
-        run = str(target.document.get("run_id", "")) if target else ""
-        if run:
-            self.main_screen.navigation.go(ViewLocation("trace", Target("run", run)), inside=True)
-
-
-class Messages(ListView, AboutMessages):
+class Messages(ListView):
     """A row for each message, oldest first."""
 
-    view_name = "peek"
     empty_text = "no messages"
-    summary = "Messages in a queue, oldest first; none is removed"
     kind = "message"
-    needs_object = True
     period = 0.0
 
     @staticmethod
@@ -212,55 +177,6 @@ class Messages(ListView, AboutMessages):
         """Return the same as a command."""
         peeked: Peeked | None = self.reading.value
         return line("flowctl", "queue", "peek", peeked.queue) if peeked else ""
-
-
-class MessageView(TextView, AboutMessages):
-    """One message with its formatted body."""
-
-    view_name = "message"
-    summary = "One message: its properties and its body"
-    wraps = True
-    scopes = frozenset({"text", "object"})
-    needs_object = True
-    period = 0.0
-
-    def reader(self) -> Read:
-        """Find it in its queue; of a dead letter also the failure."""
-        queue, name = self.address()
-
-        def read(control: Control) -> tuple[Message, Failure | None]:
-            failure = failures.of_letter(control, name) if is_dead(queue) else None
-            return find(control, queue, name), failure
-
-        return read
-
-    def address(self) -> tuple[QueueName, str]:
-        """Return its queue and its id."""
-        assert self.location.about is not None
-        queue, _, name = self.location.about.name.partition(" ")
-        return QueueName(queue), name
-
-    def lines(self, value: Any) -> Sequence[Line]:
-        """Return the page as lines."""
-        return message_lines(value[0], self.address()[0], self.main_screen.now(), value[1])
-
-    def target(self) -> Target | None:
-        """Return the message."""
-        queue, name = self.address()
-        run = self.reading.value[0].run_id if self.reading.value else ""
-        return Target(
-            "message",
-            name,
-            network_of(queue),
-            {"queue": queue, "id": name, "run_id": run},
-        )
-
-    def do_enter(self) -> None:
-        """Do nothing: it is already open."""
-
-    def command(self) -> str:
-        """Return the same as a command."""
-        return line("flowctl", "queue", "peek", self.address()[0], "--full")
 
 
 def peek(control: Control, about: Target) -> Peeked:

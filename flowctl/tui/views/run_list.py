@@ -184,7 +184,7 @@ CHANGES = (
     change(
         "run.cancel",
         "K",
-        "cancel the run, with its queued calls; its clean-up still runs",
+        "stop: cancel the run and its queued calls; its clean-up still runs",
         Danger.MODERATE,
         Effect(
             command("cancel --run"),
@@ -209,8 +209,8 @@ CHANGES = (
         ),
         _has_failed,
     ),
-    _decision("approve", "A", Verdict.APPROVED),
-    _decision("reject", "R", Verdict.REJECTED),
+    _decision("approve", "O", Verdict.APPROVED),
+    _decision("reject", "X", Verdict.REJECTED),
 )
 
 
@@ -309,10 +309,6 @@ class Runs(ListView):
 
     DEFAULT_CSS = "Runs > .summary { layer: content; height: 0; margin: 0 2 1 2; }"
 
-    view_name = "runs"
-    key = "$"
-    aliases = ("traces",)
-    summary = "Runs: status, tags, progress, and what each waits for"
     empty_text = "no runs on record; `flowctl send TASK` starts one"
     kind = "run"
     takes_selectors = True
@@ -359,6 +355,17 @@ class Runs(ListView):
                 when=_has_failed,
             ),
         )
+
+    @property
+    def active_scopes(self) -> frozenset[str]:
+        """Add `find`, which plugins may name, while the filter has a tag."""
+        return self.scopes | {"find"} if self.selectors().tags else self.scopes
+
+    @property
+    def layout_name(self) -> str:
+        """`find` while the filter has a tag, if `views.toml` has such a table."""
+        has_own = "find" in self.main_screen.cockpit.user_config.layouts.looks
+        return "find" if has_own and self.selectors().tags else self.view_name
 
     def compose(self) -> Iterator[Widget]:
         """Add the summary."""

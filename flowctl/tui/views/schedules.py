@@ -1,4 +1,4 @@
-"""The list of schedules, and operations on them.
+"""The operations on schedules.
 
 Each action has a function that carries it out and returns the message to show. A function named
 `…_arguments` returns the arguments of the command line that would do the same.
@@ -12,8 +12,7 @@ from flowctl.recipe.syntax.units import parse_duration
 from flowctl.services.calls import backfills, schedules
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
-from flowctl.tui.core.actions import Action, Effect, change, command
-from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.actions import Effect, change, command
 from flowctl.tui.core.targets import Target
 
 
@@ -84,55 +83,43 @@ def _is_paused(target: Target) -> bool:
     return target.document.get("status") == "paused"
 
 
-class Schedules(ListView):
-    """A row for each schedule."""
-
-    view_name = "schedules"
-    aliases = ("cron",)
-    empty_text = "no schedules; `flowctl schedule set` or `cron` and `every` in a recipe add one"
-    summary = "Schedules: next and last call, input, state"
-    kind = "schedule"
-
-    @staticmethod
-    def actions() -> tuple[Action, ...]:
-        """Return its actions."""
-        return (
-            change(
-                "schedule.pause", "P", "pause the schedule", Danger.MILD,
-                Effect(command("schedule pause"), _pause_schedule, "pause"),
-                lambda target: not _is_paused(target),
-            ),
-            change(
-                "schedule.resume", "P", "resume the schedule", Danger.MILD,
-                Effect(command("schedule resume"), _resume_schedule, "resume"), _is_paused,
-            ),
-            change(
-                "schedule.fire", "R", "run now, without waiting for the schedule", Danger.MODERATE,
-                Effect(command("schedule fire"), _fire_schedule, "fire"),
-            ),
-            change(
-                "schedule.set", "S", "change the schedule", Danger.MILD,
-                Effect(
-                    command("schedule set", _times_arguments), _set_times, "schedule",
-                    argument="(*/5 * * * *, every 5m, at 2030-01-31T06:00Z)",
-                ),
-            ),
-            change(
-                "schedule.overlap", "C", "set whether runs may overlap", Danger.MILD,
-                Effect(
-                    command("schedule set", _overlap_arguments), _set_overlap, "overlap",
-                    argument="(allow, skip, queue-one)",
-                ),
-            ),
-            change(
-                "schedule.backfill", "B", "run past due times that have not run", Danger.MODERATE,
-                Effect(
-                    command("schedule backfill", _backfill_arguments), _run_backfill, "backfill",
-                    argument="(2026-11-01 to 2026-11-30, 3d)",
-                ),
-            ),
-            change(
-                "schedule.delete", "D", "delete the schedule", Danger.MODERATE,
-                Effect(command("schedule rm"), _delete_schedule, "delete"),
-            ),
-        )  # fmt: skip
+CHANGES = (
+    change(
+        "schedule.pause", "P", "pause the schedule", Danger.MILD,
+        Effect(command("schedule pause"), _pause_schedule, "pause"),
+        lambda target: not _is_paused(target),
+    ),
+    change(
+        "schedule.resume", "P", "resume the schedule", Danger.MILD,
+        Effect(command("schedule resume"), _resume_schedule, "resume"), _is_paused,
+    ),
+    change(
+        "schedule.fire", "", "run now, without waiting for the schedule", Danger.MODERATE,
+        Effect(command("schedule fire"), _fire_schedule, "fire"),
+    ),
+    change(
+        "schedule.set", "S", "set the times of the schedule", Danger.MILD,
+        Effect(
+            command("schedule set", _times_arguments), _set_times, "schedule",
+            argument="(*/5 * * * *, every 5m, at 2030-01-31T06:00Z)",
+        ),
+    ),
+    change(
+        "schedule.overlap", "", "set whether runs may overlap", Danger.MILD,
+        Effect(
+            command("schedule set", _overlap_arguments), _set_overlap, "overlap",
+            argument="(allow, skip, queue-one)",
+        ),
+    ),
+    change(
+        "schedule.backfill", "", "run past due times that have not run", Danger.MODERATE,
+        Effect(
+            command("schedule backfill", _backfill_arguments), _run_backfill, "backfill",
+            argument="(2026-11-01 to 2026-11-30, 3d)",
+        ),
+    ),
+    change(
+        "schedule.delete", "D", "delete the schedule", Danger.MODERATE,
+        Effect(command("schedule rm"), _delete_schedule, "delete"),
+    ),
+)  # fmt: skip

@@ -55,10 +55,6 @@ class SourceReading:
 class SourceView(Browser):
     """The repository is fetched once, in a separate thread, so a slow one delays nothing else."""
 
-    view_name = "source"
-    aliases = ("commits",)
-    summary = "Commits and tags of a git source, their code, and which one runs"
-    needs_object = True
     period = 2.0
 
     def __init__(self, location: ViewLocation) -> None:

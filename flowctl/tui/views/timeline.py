@@ -85,9 +85,6 @@ def _action(name: str, key: str, summary: str, call: Callable[[Trace], None]) ->
 class Trace(ListView):
     """The calls of a run on one time scale, updated while they run."""
 
-    view_name = "trace"
-    summary = "One run as a timeline: what failed, what waits, and what took the time"
-    needs_object = True
     signs = SIGNS
     filter_hint = "text in an input or an error, a task, or a status"
     first_hints = (
@@ -333,7 +330,7 @@ class Trace(ListView):
     def heading(self) -> list[Span]:
         """Show the totals of the run, and what the search has found."""
         if (run := self._run) is None:
-            return [Span(self.summary)]
+            return [Span(self.description)]
         spans = [Span(f"run {run.state.id[:12]}", Tone.STRONG)]
         if self._unfolding.search:
             spans += [Span("  /"), Span(self._unfolding.search, Tone.MATCH)]

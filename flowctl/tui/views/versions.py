@@ -26,11 +26,8 @@ _MOST_RETRIED = 100_000
 class Versions(ListView):
     """A row for each version, newest first."""
 
-    view_name = "versions"
-    summary = "Versions of networks: who changed what and why, compare, restore"
     empty_text = "no versions; every change of a recipe makes one"
     kind = "version"
-    accepts_object = True
     period = 2.0
 
     @staticmethod
@@ -86,29 +83,17 @@ def _is_active(target: Target) -> bool:
     return not target.document.get("ended_at")
 
 
-class Rollouts(ListView):
-    """A row for each rollout, newest first."""
-
-    view_name = "rollouts"
-    aliases = ("canaries",)
-    summary = "Rollouts of canaries: both versions, and the verdict"
-    empty_text = "no rollouts; `flowctl apply --canary 10%` begins one"
-    kind = "rollout"
-
-    @staticmethod
-    def actions() -> tuple[Action, ...]:
-        """Return its actions."""
-        return (
-            _decision(
-                "promote", "P", "promote: the new version gets all runs", RolloutState.PROMOTED
-            ),
-            _decision("abort", "K", "abort: the old version gets all runs", RolloutState.WITHDRAWN),
-            change(
-                "rollout.retry",
-                "Q",
-                "retry the calls that failed on the withdrawn version",
-                Danger.MODERATE,
-                Effect(command("errors retry --ran-by"), _retry, "retry", preview=_retry_preview),
-                _is_withdrawn,
-            ),
-        )
+CHANGES = (
+    _decision(
+        "promote", "O", "approve: promote the new version to all runs", RolloutState.PROMOTED
+    ),
+    _decision("abort", "K", "stop: abort; the old version gets all runs", RolloutState.WITHDRAWN),
+    change(
+        "rollout.retry",
+        "Q",
+        "retry the calls that failed on the withdrawn version",
+        Danger.MODERATE,
+        Effect(command("errors retry --ran-by"), _retry, "retry", preview=_retry_preview),
+        _is_withdrawn,
+    ),
+)

@@ -15,8 +15,6 @@ from flowctl.tui.core.listview import ListView
 class Workers(ListView):
     """A row for each worker."""
 
-    view_name = "workers"
-    summary = "Worker processes: host, state, memory, calls"
     kind = "worker"
     empty_text = (
         "no workers; agents start them for running processors, and `1` shows what prevents it"

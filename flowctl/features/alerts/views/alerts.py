@@ -11,8 +11,6 @@ from flowctl.tui.core.targets import Target
 class Alerts(ListView):
     """A row for each alert; the selection is the object of the alert."""
 
-    view_name = "alerts"
-    summary = "Active alerts; `flowctl alerts rules` lists the rules"
     kind = "alert"
     empty_text = "no active alerts; `:alerts rules` lists what is watched"
     period = 2.0

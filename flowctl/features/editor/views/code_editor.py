@@ -167,7 +167,7 @@ class CodeEditor:
             origin_text = (
                 f"in {redact(source.url)}. To change it, push a commit and choose it here."
             )
-            commits = ViewLocation(SourceView.view_name, replace(processor, document={}))
+            commits = ViewLocation("source", replace(processor, document={}))
             show = partial(screen.navigation.go, commits, inside=True)
             choices.append(("show commits and tags, and choose the one that runs", show))
         elif source.kind is SourceKind.PROJECT:

@@ -22,8 +22,6 @@ from flowctl.tui.core.view_history import ViewLocation
 class LibraryView(Browser):
     """The newest version of each entry."""
 
-    view_name = "library"
-    summary = "Ready-made processors: read them, and add them to a network"
     shows_one_network = True
     period = 5.0
 

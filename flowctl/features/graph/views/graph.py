@@ -60,10 +60,7 @@ def _zoom_words(drawn: RenderedGraph) -> str:
 class Graph(PanelledView):
     """Processors as boxes and plugs as lines, with their current numbers."""
 
-    view_name = "graph"
-    aliases = ("g", "topology")
-    summary = "Watch and build a flow: rates, backlogs, bottleneck"
-    shows_one_network = accepts_object = True
+    shows_one_network = True
     signs = (
         ("● ○ ‖ ■", "running; idle or not yet running; paused or closed; stopped"),
         ("⣀⠔⠒ 14/s 2ms", "calls of the last minutes; present rate; mean duration"),

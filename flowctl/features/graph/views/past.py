@@ -41,9 +41,6 @@ class PastSnapshot(GraphSnapshot):
 class Past(GraphView):
     """A network with its numbers at a past moment."""
 
-    view_name = "past"
-    summary = "Graph of a network at a past moment"
-    needs_object = True
     is_past = True
     scopes = frozenset({"pick", "picture"})
     period = 0.0  # the past does not change

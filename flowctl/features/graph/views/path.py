@@ -41,9 +41,6 @@ class RunSnapshot(GraphSnapshot):
 class Path(GraphView):
     """Highlights the hops of a run; everything else is dimmed."""
 
-    view_name = "path"
-    summary = "One run on the graph: outcomes and durations"
-    needs_object = True
     period = 2.0
 
     @staticmethod
@@ -142,7 +139,7 @@ class Path(GraphView):
     def heading(self) -> list[Span]:
         """Show the totals of the run and the selected hop."""
         if not isinstance(self.seen, RunSnapshot):
-            return [Span(self.summary)]
+            return [Span(self.description)]
         run = Span(f"run {self.seen.run.state.id[:12]}", Tone.STRONG)
         totals = Span(f"  {whole(self.seen.cards[True])}")
         selection = self._selection(self.seen.sketch.graph)

@@ -1,42 +1,31 @@
-"""Base class of views that fill the screen with charts.
-
-One is selected, and it can be pinned to a page.
-"""
+"""A dashboard that fills the screen with charts, of which one is selected."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any
 
 from textual.geometry import Region
 
-from flowctl.base.text.formatting import plural
 from flowctl.features.monitoring.text import stats
-from flowctl.model.cluster.charts import CHARTS
-from flowctl.model.networks.pages import Pin
 from flowctl.output.render.basics.boxes import centered
-from flowctl.output.render.basics.lines import Line, Span, line
+from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.tones import Tone
-from flowctl.services.control import Control
-from flowctl.services.networks import pages
-from flowctl.services.operations import Danger
-from flowctl.tui.core.actions import Action, Effect, Group, command, on
+from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.dashboard import Dashboard, Sheet, Tile, columns, rows
-from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
-from flowctl.tui.widgets.panels import Chooser
 
 _MOST = 30
 """The maximum number of visible charts."""
-_FIRST_PAGE = "main"
 
 
 class ChartGrid(Dashboard):
     """Charts in rows that scroll. A subclass reads them, and passes them to `show_charts`."""
 
     scopes = frozenset({"dashboard", "panel", "grid"})
-    empty = "No metrics yet. The scheduler records them while it runs."
+    empty = ""
+    """The text without any chart."""
 
     def __init__(self, location: ViewLocation, minutes: float, *others: Tile) -> None:
         super().__init__(location)
@@ -178,42 +167,6 @@ class ChartGrid(Dashboard):
         self._set_minutes(memory.get("minutes", self.minutes))
         self.cursor = memory.get("cursor", 0)
 
-    # Pages
-
-    def do_pin(self) -> None:
-        """Pin the selected chart to a page."""
-
-    def choose_page(self, network: str, known: pages.Pages, pin: Pin) -> None:
-        """Pin a chart to the page that the user selects or names."""
-
-        def option(page: str) -> tuple[Line, Callable[[], None]]:
-            note = plural(len(known[page]), "chart") if page in known else "new page"
-            act = partial(pages.pin, network=network, page=page, chart=pin)
-            shown = line((page, Tone.NAME), (f"  {note}", Tone.DIM))
-            return shown, lambda: self.change_page("pin", network, page, act)
-
-        def options(text: str) -> list[tuple[Line, Callable[[], None]]]:
-            typed = text.strip() or ("" if known else _FIRST_PAGE)
-            matches = [page for page in known if typed.lower() in page.lower()]
-            matches.sort(key=lambda page: page != typed)
-            return [*map(option, matches if not typed or typed in known else [*matches, typed])]
-
-        chooser = Chooser(f"Pin the chart to a page of {network}", options)
-        chooser.foot = "type a name for a new page   Enter pin   Esc close"
-        chooser.most = 6
-        self.main_screen.open_panel(chooser)
-
-    def change_page(
-        self, verb: str, network: str, page: str, act: Callable[[Control], str]
-    ) -> None:
-        """Change a page, with the checks, the confirmation and the undo of all changes."""
-        edit = command("edit network", lambda target, _value: [target.network])
-        effect = Effect(edit, lambda control, _target, _value: act(control), verb, is_atomic=True)
-        danger = Danger.MODERATE if verb == "delete" else Danger.MILD
-        description = f"{verb} the page of charts"
-        action = Action(f"page.{verb}", (), description, Group.CHANGE, danger=danger, effect=effect)
-        self.main_screen.action_runner.start_with(action, [Target("page", page, network)])
-
 
 ACTIONS = (
     Action(
@@ -239,14 +192,5 @@ ACTIONS = (
         Group.LOOK,
         "grid",
         handler=on(ChartGrid, lambda view: view.do_span()),
-    ),
-    Action(
-        "charts.pin",
-        ("A",),
-        "pin the chart to a page, which is stored with the network",
-        Group.CHANGE,
-        "grid",
-        frozenset(CHARTS),
-        handler=on(ChartGrid, lambda view: view.do_pin()),
     ),
 )

@@ -24,9 +24,6 @@ from flowctl.tui.core.view_history import ViewLocation
 class Clusters(ListView):
     """A row for each context; Enter switches to it."""
 
-    view_name = "clusters"
-    aliases = ("contexts",)
-    summary = "All clusters: connection, problems, waiting messages"
     empty_text = "no contexts; `flowctl context add NAME` adds one"
     kind = "cluster"
     keeps_data = False

@@ -14,10 +14,6 @@ from flowctl.tui.core.listview import ListView
 class Networks(ListView):
     """A row for each network."""
 
-    view_name = "networks"
-    aliases = ("flows", "fl")
-    summary = "All apps and networks: waiting messages, problems"
-    key = "~"
     kind = "network"
 
     def reader(self) -> Read:

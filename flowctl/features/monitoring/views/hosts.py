@@ -25,9 +25,6 @@ _WITH_SERVERS = (
 class HostsView(DetailedList):
     """A row for each host."""
 
-    view_name = "hosts"
-    aliases = ("agents", "nodes", "top")
-    summary = "Hosts: their resources, servers, schedulers and backups"
     empty_text = "no agents; start one with `flowctl up -d` or `flowctl host install HOST`"
     kind = "agent"
     period = 2.0

@@ -1,37 +1,51 @@
-"""The charts of a whole network, and the pages of charts that users pinned in it."""
+"""Pages of charts: those of a whole network, and those that users pinned in it.
+
+Opened as `stats` for an object, the view has a further, first page with the charts of this object.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, NamedTuple
 
+from msgspec import structs
 from textual import events
 from textual.geometry import Region
 
+from flowctl.base.text.formatting import plural, with_article
 from flowctl.features.monitoring.services import chart_pages
 from flowctl.features.monitoring.services.metrics import SampleCache
 from flowctl.features.monitoring.text import stats
-from flowctl.features.monitoring.views.chart_grid import ChartGrid
+from flowctl.features.monitoring.views import chart_grid
 from flowctl.model.addresses import split_name
 from flowctl.model.cluster.charts import CHARTS, Chart
 from flowctl.model.networks.pages import Pin
 from flowctl.output.render.basics.lines import Line, Span
+from flowctl.output.render.basics.lines import line as text_line
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.networks import networks, pages
-from flowctl.tui.core.actions import Action, Group, on
+from flowctl.services.operations import Danger
+from flowctl.tui.core.actions import Action, Effect, Group, command, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.dashboard import Sheet, Tile, rows
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import opens
 from flowctl.tui.core.view_history import ViewLocation
+from flowctl.tui.widgets.panels import Chooser
 from flowctl.tui.widgets.prompt import Question
 
 _ALL = "all charts"
 """The first page, which every network has; no other page can have this name."""
+_OF_OBJECT = ""
+"""The page with the charts of the object."""
+_FIRST_PINNED = "main"
+_MEASURED = frozenset(CHARTS) - {"cluster"}
+"""The kinds of objects that have metrics."""
 _OF_PROCESSORS = CHARTS["processor"]
 _LEAST_READ = 9
+_NO_METRICS = "No metrics yet. The scheduler records them while it runs."
 
 
 class _Reading(NamedTuple):
@@ -40,22 +54,39 @@ class _Reading(NamedTuple):
     """`_ALL` and the pinned ones."""
     charts: Mapping[Pin, Chart | None]
     """The visible charts."""
+    of_object: tuple[Chart, ...] = ()
+    object_pin: Pin | None = None
+    """Names the object; None if its charts cannot be pinned."""
 
 
-class Monitor(ChartGrid):
+class Monitor(chart_grid.ChartGrid):
     """A row of page names, and the charts of the present page."""
 
-    view_name = "monitor"
-    aliases = ("pages",)
-    summary = "Charts of an app or network, and its pinned pages"
-    key = "%"
-    accepts_object = shows_one_network = True
-    empty = "No networks yet."
+    shows_one_network = True
 
     @staticmethod
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
         return (
+            *chart_grid.ACTIONS,
+            Action(
+                "look.stats",
+                ("s",),
+                "charts over time",
+                Group.LOOK,
+                "pick",
+                _MEASURED,
+                handler=opens("stats"),
+            ),
+            Action(
+                "charts.pin",
+                ("A",),
+                "add the chart to a page, which is stored with the network",
+                Group.CHANGE,
+                "grid",
+                frozenset(CHARTS),
+                handler=on(Monitor, lambda view: view.do_pin()),
+            ),
             Action(
                 "monitor.open",
                 ("enter", "s"),
@@ -77,7 +108,7 @@ class Monitor(ChartGrid):
                 (">",),
                 "next page of charts",
                 Group.MOVE,
-                "monitor",
+                "grid",
                 handler=on(Monitor, lambda view: view.do_next_page(1)),
             ),
             Action(
@@ -85,13 +116,13 @@ class Monitor(ChartGrid):
                 ("<",),
                 "previous page of charts",
                 Group.MOVE,
-                "monitor",
+                "grid",
                 handler=on(Monitor, lambda view: view.do_next_page(-1)),
             ),
             Action(
                 "page.unpin",
-                ("X",),
-                "remove the chart from the page",
+                ("D",),
+                "delete the chart from the page",
                 Group.CHANGE,
                 "monitor",
                 handler=on(Monitor, lambda view: view.do_unpin()),
@@ -99,14 +130,14 @@ class Monitor(ChartGrid):
             Action(
                 "page.rename",
                 ("M",),
-                "rename the page",
+                "move the page to a new name: rename",
                 Group.CHANGE,
                 "monitor",
                 handler=on(Monitor, lambda view: view.do_rename_page()),
             ),
             Action(
                 "page.delete",
-                ("D",),
+                (),
                 "delete the page",
                 Group.CHANGE,
                 "monitor",
@@ -117,21 +148,38 @@ class Monitor(ChartGrid):
     def __init__(self, location: ViewLocation) -> None:
         self._strip = Sheet(self._page_names)
         self._names = Tile("pages", self._strip)
-        super().__init__(location, stats.SPANS[0], self._names)
-        self._page = _ALL
+        self._object = location.about if location.view == "stats" else None
+        super().__init__(location, stats.SPANS[1 if self._object else 0], self._names)
+        self._set_page(_OF_OBJECT if self._object else _ALL)
         self._metric = _OF_PROCESSORS[0]
         self._found = _Reading("", {_ALL: ()}, {})
         self._sought = location.filter or (location.about.name if location.about else "")
         """The processor to select when the data arrives."""
 
+    def _set_page(self, page: str) -> None:
+        """Choose a page. On that of the object, the keys act on the object instead of the page."""
+        self._page = page
+        self.view_name = "stats" if page == _OF_OBJECT else "monitor"
+        self.empty = _NO_METRICS if page == _OF_OBJECT else "No networks yet."
+
+    @property
+    def _page_order(self) -> list[str]:
+        return [*([_OF_OBJECT] if self._object else []), *self._found.pages]
+
     @property
     def _pins(self) -> tuple[Pin, ...]:
-        return self._found.pages[self._page]
+        return self._found.pages.get(self._page, ())
 
     def reader(self) -> Read:
         """Read the pages, and the charts that are visible."""
+        if self._object and self._page == _OF_OBJECT:
+            return partial(_read_object, self._object, self.minutes, self.main_screen.network)
+
         about = self.location.about
         named = about and (about.name if about.kind == "network" else split_name(about.address)[0])
+        if self._object:
+            named = self._found.network
+
         # Before the first data, and on a new page, it is not known yet how many fit.
         visible = slice(self.first, self.first + max(self.visible_count, _LEAST_READ))
         network = named or self.main_screen.network
@@ -146,7 +194,7 @@ class Monitor(ChartGrid):
         """
         before = self._found
         self._found = value
-        if self._page not in value.pages:
+        if self._page not in self._page_order:
             is_renamed = len(before.pages) == len(value.pages)
             self._turn_to([*value.pages][[*before.pages].index(self._page)] if is_renamed else _ALL)
         if sought := [
@@ -157,18 +205,25 @@ class Monitor(ChartGrid):
         self._show_page()
 
     def _show_page(self) -> None:
-        network, _, charts = self._found
-        self.show_charts([stats.pinned(pin, network, charts.get(pin)) for pin in self._pins])
+        network, _, charts, of_object, _ = self._found
+        if self._page == _OF_OBJECT:
+            self.show_charts([*map(stats.titled, of_object)])
+        else:
+            self.show_charts([stats.pinned(pin, network, charts.get(pin)) for pin in self._pins])
+
         self._strip.draw()
 
     def _turn_to(self, page: str) -> None:
-        self._page = page
+        self._set_page(page)
         self.cursor = 0
         self.first = 0
         self.read_again()
 
     def place_tiles(self, area: Region) -> Mapping[Tile, Region]:
-        """Put the names of the pages above the charts."""
+        """Put the names of the pages above the charts, except in a split view."""
+        if self.is_beside:
+            return super().place_tiles(area)
+
         top, rest = rows(area, 3, 1.0)
         self._names.title = [Span(f"{self._found.network} pages".strip())]
         return {**super().place_tiles(rest), self._names: top}
@@ -176,14 +231,25 @@ class Monitor(ChartGrid):
     def scrolled(self) -> None:
         """Read the charts that are visible now."""
         super().scrolled()
-        self.read_again()
+        if self._page != _OF_OBJECT:
+            self.read_again()
+
+    def tab_locations(self) -> list[ViewLocation]:
+        """Return none: the pages take the place of tabs."""
+        return []
+
+    def _label(self, page: str) -> str:
+        about = self._object
+        return (
+            f"{self.main_screen.words.of(about.kind)} {about.name}" if about and not page else page
+        )
 
     def _visible_names(self, width: int) -> list[str]:
         """Return the names of the pages; the first are dropped until the present one fits."""
-        names = [*self._found.pages]
+        names = self._page_order
         while (
             names[0] != self._page
-            and sum(len(n) + 2 for n in names[: names.index(self._page) + 1]) > width
+            and sum(len(self._label(n)) + 2 for n in names[: names.index(self._page) + 1]) > width
         ):
             del names[0]
         return names
@@ -191,13 +257,17 @@ class Monitor(ChartGrid):
     def _page_names(self, width: int, _height: int) -> list[Line]:
         """Return the names of the pages and, at the right, the keys for this one."""
         spans = [
-            Span(f"[{name}]", Tone.HERE) if name == self._page else Span(f" {name} ")
+            Span(f"[{self._label(name)}]", Tone.HERE)
+            if name == self._page
+            else Span(f" {self._label(name)} ")
             for name in self._visible_names(width)
         ]
-        offered = {"page.unpin": "unpin", "page.rename": "rename", "page.delete": "delete page"}
+        offered = {"page.unpin": "unpin", "page.rename": "rename"}
         if self._page == _ALL:
             offered = {"monitor.metric": "next metric", "charts.pin": "pin to a page"}
-        if len(self._found.pages) > 1:
+        if self._page == _OF_OBJECT:
+            offered = {"charts.pin": "pin to a page"}
+        if len(self._page_order) > 1:
             offered = {"page.next": "next page", **offered}
         keys = [
             span
@@ -214,7 +284,7 @@ class Monitor(ChartGrid):
         if self._strip.display and region.contains_point(event.screen_offset):
             x = event.screen_x - region.x
             for step, name in enumerate(names := self._visible_names(region.width)):
-                if (x := x - len(name) - 2) < 0:
+                if (x := x - len(self._label(name)) - 2) < 0:
                     self.do_next_page(step - names.index(self._page))
                     break
 
@@ -228,10 +298,14 @@ class Monitor(ChartGrid):
 
     def command(self) -> str:
         """Return the same as a command."""
+        since = "--since", f"{self.minutes:g}m"
+        if self._object and self._page == _OF_OBJECT:
+            return line("flowctl", "top", f"{self._object.kind}/{self._object.address}", *since)
+
         network = self._found.network
         page = self._page
         address = f"network/{network}" if page == _ALL else f"page/{network}/{page}"
-        return line("flowctl", "top", address, "--since", f"{self.minutes:g}m") if network else ""
+        return line("flowctl", "top", address, *since) if network else ""
 
     def memory(self) -> dict[str, Any]:
         """Keep the page and the chart of processors."""
@@ -241,7 +315,8 @@ class Monitor(ChartGrid):
         """Restore a state returned by `memory`."""
         super().recall(memory)
         if "page" in memory:
-            self._page, self._metric, self._found = memory["page"]
+            page, self._metric, self._found = memory["page"]
+            self._set_page(page)
             self._sought = ""
 
     def do_metric(self) -> None:
@@ -256,15 +331,53 @@ class Monitor(ChartGrid):
 
     def do_next_page(self, step: int) -> None:
         """Show another page."""
-        names = [*self._found.pages]
+        names = self._page_order
         self._turn_to(names[(names.index(self._page) + step) % len(names)])
         self._show_page()
 
     def do_pin(self) -> None:
         """Pin the selected chart to a page."""
-        if self._pins:
-            known = {name: pins for name, pins in self._found.pages.items() if name != _ALL}
-            self.choose_page(self._found.network, known, self._pins[self.cursor])
+        if not self.charts:
+            self.main_screen.show_message("there is no chart to pin", Tone.WARN)
+        elif self._page == _OF_OBJECT:
+            self._pin_of_object(self._found.of_object[self.cursor])
+        else:
+            self._choose_page(self._pins[self.cursor])
+
+    def _pin_of_object(self, chart: Chart) -> None:
+        screen = self.main_screen
+        pin = self._found.object_pin
+        if pin is None:
+            noun = self._object and screen.words.of(self._object.kind)
+            why = f"the charts of this {noun} cannot be pinned; pin those of a processor"
+            screen.show_message(why, Tone.WARN)
+        elif not self._found.network:
+            owner = with_article(screen.words.network)
+            why = f"pages belong to {owner}: choose one with {self.key_of('context')}"
+            screen.show_message(why, Tone.WARN)
+        else:
+            field = "value" if chart.is_value else "chart"
+            self._choose_page(structs.replace(pin, **{field: chart.name}))
+
+    def _choose_page(self, pin: Pin) -> None:
+        """Pin a chart to the page that the user selects or names."""
+        known = {name: pins for name, pins in self._found.pages.items() if name != _ALL}
+
+        def option(page: str) -> tuple[Line, Callable[[], None]]:
+            note = plural(len(known[page]), "chart") if page in known else "new page"
+            shown = text_line((page, Tone.NAME), (f"  {note}", Tone.DIM))
+            return shown, partial(self._change, "pin", page, pages.pin, chart=pin)
+
+        def options(text: str) -> list[tuple[Line, Callable[[], None]]]:
+            typed = text.strip() or ("" if known else _FIRST_PINNED)
+            matches = [page for page in known if typed.lower() in page.lower()]
+            matches.sort(key=lambda page: page != typed)
+            return [*map(option, matches if not typed or typed in known else [*matches, typed])]
+
+        chooser = Chooser(f"Pin the chart to a page of {self._found.network}", options)
+        chooser.foot = "type a name for a new page   Enter pin   Esc close"
+        chooser.most = 6
+        self.main_screen.open_panel(chooser)
 
     def _is_pinned(self) -> bool:
         """Return whether the present page can be changed; if not, show why."""
@@ -275,27 +388,53 @@ class Monitor(ChartGrid):
     def do_unpin(self) -> None:
         """Remove the selected chart from the page."""
         if self._is_pinned():
-            self._change("unpin", pages.unpin, chart=self._pins[self.cursor])
+            self._change("unpin", self._page, pages.unpin, chart=self._pins[self.cursor])
 
     def do_delete_page(self) -> None:
         """Delete the page after a confirmation."""
         if self._is_pinned():
-            self._change("delete", pages.delete)
+            self._change("delete", self._page, pages.delete)
 
     def do_rename_page(self) -> None:
         """Request a new name for the page."""
 
         def done(text: str) -> None:
             if text.strip() not in ("", self._page):
-                self._change("rename", pages.rename, new=text.strip())
+                self._change("rename", self._page, pages.rename, new=text.strip())
 
         if self._is_pinned():
             self.main_screen.open_prompt(Question(f"rename page {self._page} to: ", done))
 
-    def _change(self, verb: str, service: Any, **more: object) -> None:
+    def _change(self, verb: str, page: str, service: Callable[..., str], **more: object) -> None:
+        """Change a page, with the checks, the confirmation and the undo of all changes."""
         network = self._found.network
-        page = self._page
-        self.change_page(verb, network, page, partial(service, network=network, page=page, **more))
+
+        def act(control: Control, _target: Target, _argument: str) -> str:
+            return service(control, network=network, page=page, **more)
+
+        effect = Effect(command("edit network", lambda *_: [network]), act, verb, is_atomic=True)
+        danger = Danger.MODERATE if verb == "delete" else Danger.MILD
+        description = f"{verb} the page of charts"
+        action = Action(f"page.{verb}", (), description, Group.CHANGE, danger=danger, effect=effect)
+        self.main_screen.action_runner.start_with(action, [Target("page", page, network)])
+
+
+def _read_object(about: Target, minutes: float, chosen: str, control: Control) -> _Reading:
+    """Return the charts of an object, with the pages of its network.
+
+    For a host, that is the chosen or the only network.
+    """
+    if about.kind not in _MEASURED:
+        return _Reading("", {_ALL: ()}, {})
+
+    address = chart_pages.address_of(control, about.kind, about.address)
+    charts = tuple(chart_pages.of_object(control, about.kind, address, minutes))
+    own_network, pin = chart_pages.pin_of(control, about.kind, address) or (about.network, None)
+
+    names = [network.name for network in networks.list_networks(control)]
+    network = own_network or chosen or (names[0] if len(names) == 1 else "")
+    pinned = pages.of(control, network) if network in names else {}
+    return _Reading(network, {_ALL: (), **pinned}, {}, charts, pin)
 
 
 def _read(

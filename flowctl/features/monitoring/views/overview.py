@@ -60,9 +60,6 @@ def _network_word(summary: Overview) -> str:
 class OverviewView(Dashboard):
     """Problems, runs, throughput, networks, queues and hosts."""
 
-    view_name = "overview"
-    aliases = ("pulse",)
-    summary = "Overview: problems and causes, runs, load, queues, hosts"
     scopes = frozenset({"object", "pick", "outline", "dashboard"})
     period = 2.0
     keeps_data = True

@@ -34,9 +34,6 @@ def _is_omitted(row: Row) -> bool:
 class Queues(DetailedList):
     """A row for each queue, the most urgent first."""
 
-    view_name = "queues"
-    aliases = ()
-    summary = "Queues and dead letters: depth, rates, time to empty"
     kind = "queue"
 
     def make_grid(self) -> Grid:

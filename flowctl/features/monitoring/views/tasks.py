@@ -53,9 +53,6 @@ def _with_short_names(whole: Board) -> Board:
 class Tasks(DetailedList):
     """A row for each task; its keys are those of its socket."""
 
-    view_name = "tasks"
-    key = "#"
-    summary = "Tasks: rate, failures, durations, waiting calls, share of the time"
     kind = "task"
     shell_command = "top tasks"
     period = 2.0

@@ -11,7 +11,6 @@ from typing import Any
 from flowctl.base.text.formatting import count, plural
 from flowctl.features.monitoring.services import trees
 from flowctl.features.monitoring.text.trees import CollapsedRows, Forest, forest, visible
-from flowctl.model.summaries import TreeItem
 from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.listing import Row
 from flowctl.output.render.basics.tones import Tone
@@ -26,44 +25,10 @@ from flowctl.tui.widgets.grid import Grid
 
 _GROWS = frozenset(trees.KINDS)
 _USED = _GROWS - {"network"}
-Grow = Callable[[Control], list[TreeItem]]
 
 
-def _fold_actions(word: str) -> tuple[Action, ...]:
-    return (
-        Action(
-            f"{word}.right",
-            ("right",),
-            "expand, then go to the first child",
-            Group.MOVE,
-            word,
-            handler=on(Tree, lambda view: view.do_unfold()),
-        ),
-        Action(
-            f"{word}.left",
-            ("left",),
-            "collapse, then go to the parent",
-            Group.MOVE,
-            word,
-            handler=on(Tree, lambda view: view.do_fold()),
-        ),
-        Action(
-            f"{word}.in",
-            ("}",),
-            "expand one more level",
-            Group.MOVE,
-            word,
-            handler=on(Tree, lambda view: view.do_level(1)),
-        ),
-        Action(
-            f"{word}.out",
-            ("{",),
-            "collapse one level",
-            Group.MOVE,
-            word,
-            handler=on(Tree, lambda view: view.do_level(-1)),
-        ),
-    )
+def _fold_action(name: str, key: str, summary: str, call: Callable[[Tree], None]) -> Action:
+    return Action(f"tree.{name}", (key,), summary, Group.MOVE, "folds", handler=on(Tree, call))
 
 
 class CollapsibleGrid(Grid):
@@ -88,13 +53,12 @@ class CollapsibleGrid(Grid):
 
 
 class Tree(ListView):
-    """Networks, processors, sockets, plugs, workers and agents below each other."""
+    """Networks, processors, sockets, plugs, workers and agents below each other.
 
-    view_name = "tree"
-    aliases = ("xray",)
-    summary = "Object tree: processors, sockets, plugs, workers"
-    accepts_object = True
-    title = "tree of"
+    The tab `users` has the upstream objects of an object instead; for a host, its processors.
+    """
+
+    scopes = ListView.scopes | {"folds"}
     signs = (
         ("▾ ▸", "expanded, collapsed"),
         ("→ ←", "plug to another socket, plug from another socket"),
@@ -119,7 +83,19 @@ class Tree(ListView):
                 _GROWS,
                 handler=opens("tree"),
             ),
-            *_fold_actions("tree"),
+            Action(
+                "look.users",
+                ("u",),
+                "used by: its upstream sockets and plugs",
+                Group.LOOK,
+                "object",
+                _USED,
+                handler=opens("users"),
+            ),
+            _fold_action("right", "right", "expand, then go to the first child", Tree.do_unfold),
+            _fold_action("left", "left", "collapse, then go to the parent", Tree.do_fold),
+            _fold_action("in", "}", "expand one more level", lambda view: view.do_level(1)),
+            _fold_action("out", "{", "collapse one level", lambda view: view.do_level(-1)),
         )
 
     def make_grid(self) -> Grid:
@@ -128,39 +104,26 @@ class Tree(ListView):
 
     # Reading
 
-    def grow(self) -> Grow:
-        """Return the function that reads the trees."""
-        about = self.location.about
-        network = self.main_screen.network
-        if about is None:
-            return lambda control: trees.network_tree(control, network)
-        return lambda control: trees.of(control, about.kind, about.address)
-
     def reader(self) -> Read:
         """Read the trees."""
-        grow = self.grow()
+        about = self.location.about
         network = self.main_screen.network
-        return lambda control: forest(grow(control), object_names.words(control, network))
+        tree_of = trees.upstream_tree if self.view_name == "users" else trees.of
+
+        def read(control: Control) -> Forest:
+            if about is None:
+                items = trees.network_tree(control, network)
+            else:
+                items = tree_of(control, about.kind, about.address)
+
+            return forest(items, object_names.words(control, network))
+
+        return read
 
     def show(self, value: Any, *, stale: bool) -> None:
-        """Show the rows with staged changes."""
+        """Show the rows."""
         self.grid.forest = value
-        processors = (row for row in value.board.rows if row.document["kind"] == "processor")
-        self.main_screen.stage.reconcile(self.row_target(row) for row in processors)
         super().show(value.board, stale=stale)
-
-    def staged_changed(self) -> None:
-        """Show staged changes in the rows."""
-        self.grid.chips = {}
-        rows = self.grid.rows if self.main_screen.stage else ()
-        for row in rows:
-            target = self.row_target(row)
-            staged = (
-                self.main_screen.stage.of(target.address) if target.kind == "processor" else None
-            )
-            if staged is not None:
-                self.grid.chips = {**self.grid.chips, row.key: ("concurrency", staged.text)}
-        self.grid.draw()
 
     def row_target(self, row: Row) -> Target:
         """Return the object of a row."""
@@ -172,9 +135,10 @@ class Tree(ListView):
         about = self.location.about
         total = len(grid.board.rows)
         words = self.main_screen.words
+        title = "upstream of" if self.view_name == "users" else "tree of"
         spans = [
             Span(
-                f"{self.title} {words.of(about.kind)} {about.address}" if about else self.view_name,
+                f"{title} {words.of(about.kind)} {about.address}" if about else self.view_name,
                 Tone.STRONG,
             )
         ]
@@ -194,7 +158,8 @@ class Tree(ListView):
             return line(
                 "flowctl", "tree", *([self.main_screen.network] if self.main_screen.network else [])
             )
-        return line("flowctl", "tree", f"{about.kind}/{about.address}")
+        options = ["--users"] if self.view_name == "users" else []
+        return line("flowctl", "tree", f"{about.kind}/{about.address}", *options)
 
     def memory(self) -> dict[str, Any]:
         """Keep which rows are collapsed."""
@@ -247,39 +212,3 @@ class Tree(ListView):
         self.grid.notices = {}
         self.grid.apply_filter()
         self.main_screen.repaint_bars()
-
-
-class Users(Tree):
-    """The upstream objects of an object; for a host, its processors."""
-
-    view_name = "users"
-    aliases = ("used-by",)
-    summary = "Upstream sockets and plugs of an object"
-    title = "upstream of"
-    needs_object = True
-
-    @staticmethod
-    def actions() -> tuple[Action, ...]:
-        """Return its actions."""
-        return (
-            Action(
-                "look.users",
-                ("u",),
-                "used by: its upstream sockets and plugs",
-                Group.LOOK,
-                "object",
-                _USED,
-                handler=opens("users"),
-            ),
-            *_fold_actions("users"),
-        )
-
-    def grow(self) -> Grow:
-        """Return the function that reads the upstream tree."""
-        about = self.location.about
-        assert about is not None
-        return lambda control: trees.upstream_tree(control, about.kind, about.address)
-
-    def command(self) -> str:
-        """Return the same as a command."""
-        return f"{super().command()} --users"

@@ -127,7 +127,7 @@ def test_queued_messages_of_a_plug_are_purged_from_the_graph(home: Home) -> None
         await open_graph(screen)
         await screen.press("right")
         await screen.until_shows("1 wait")
-        await screen.press("X")
+        await screen.press(*":purge", "enter")
         await screen.until_shows("$ flowctl queue purge")
         await screen.press("y")
         await screen.until_shows("1 message removed")

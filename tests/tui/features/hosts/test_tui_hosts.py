@@ -70,7 +70,7 @@ def test_enter_shows_the_workers_of_a_host(busy: Home) -> None:
 def test_a_host_is_drained_and_resumed(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_hosts(screen)
-        await screen.press("C")
+        await screen.press("P")
         await screen.until_shows("agent h1 accepts no new work")
         assert fleet.agent(busy.control, "h1").requested_status == "paused"
         await screen.until(
@@ -80,7 +80,7 @@ def test_a_host_is_drained_and_resumed(busy: Home) -> None:
             ),
             "it is seen",
         )
-        await screen.press("C")
+        await screen.press("P")
         await screen.until_shows("agent h1 accepts new work")
         await screen.press("z")
         await screen.until_shows("undone: resume agent/h1")

@@ -33,10 +33,10 @@ def test_charts_are_pinned_to_pages_that_can_be_renamed_and_deleted(home: Home) 
         await screen.until_shows("enrich duration")
         await screen.press("M", "o", "k", "enter")
         await screen.until_shows("[ok]")
-        await screen.press("X")
+        await screen.press("D")
         await screen.until_gone("orders waiting")
         assert stored() == {"ok": ["enrich duration"]}
-        await screen.press("D", "y")
+        await screen.press(*";page.delete", "enter", "y")
         await screen.until_shows("[all charts]")
         assert stored() == {}
 

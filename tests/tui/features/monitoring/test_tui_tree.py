@@ -76,7 +76,7 @@ def test_processors_are_scaled_and_queues_purged_in_the_tree(home: Home) -> None
         await screen.until_shows("2→3")
         await screen.press("enter")
         await screen.until_shows("orders/parse scaled to concurrency 3")
-        await screen.press("j", "j", "X")
+        await screen.press("j", "j", *":purge", "enter")
         await screen.until_shows("purge 1 plug")
         await screen.press("y")
         await screen.until_shows("1,204 messages removed")
