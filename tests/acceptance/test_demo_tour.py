@@ -53,8 +53,8 @@ def test_the_tour_repairs_the_shop_and_the_demo_removes_itself(tmp_path: Path) -
         terminal.until("Tour 3/5")
 
         def is_retried() -> bool:  # an old executor may still fail an order
-            if QUESTION in terminal.screen:  # Q asks if the card shows no dead letter
-                terminal.type("n")
+            if QUESTION in terminal.screen:
+                terminal.type("y")
                 until(lambda: QUESTION not in terminal.screen, "the end of the question")
             terminal.type("Q")
             return "Tour 4/5" in terminal.screen
