@@ -58,6 +58,7 @@ def request_of(
     except Exception as error:
         text = f"the input is no valid task message: {type(error).__name__}: {error}"
         raise Fault("malformed", text) from error
+
     request.request_dict.update(message.payload[2], is_eager=False)
     return request
 
@@ -77,6 +78,7 @@ def _message_of(value: Any, call: dict[str, Any], app: Any) -> Any:
         args, kwargs, canvas = decode_body(entry["body"], app)
     else:
         canvas = {name: entry.get(name) for name in CANVAS}
+
     context = context_of(call)
     headers = _headers(entry, call)
     headers["argsrepr"] = headers["argsrepr"] or repr(tuple(args))[:1024]
@@ -86,6 +88,7 @@ def _message_of(value: Any, call: dict[str, Any], app: Any) -> Any:
         headers["expires"] = (
             (due + timedelta(seconds=headers["expires"])).isoformat() if due else None
         )
+
     delivery = {
         "exchange": "",
         "routing_key": context["socket"].partition(".")[0],
@@ -93,6 +96,7 @@ def _message_of(value: Any, call: dict[str, Any], app: Any) -> Any:
         "redelivered": context.get("attempt", 1) > headers["retries"] + 1,
         **entry.get("delivery", {}),
     }
+
     properties = {
         "content_type": content_type,
         "content_encoding": encoding,
@@ -104,6 +108,7 @@ def _message_of(value: Any, call: dict[str, Any], app: Any) -> Any:
     }
     if "priority" in delivery:
         properties["priority"] = delivery.pop("priority")
+
     parts = {"delivery_info": delivery, "properties": properties, "headers": headers}
     return _Decoded((args, kwargs, canvas), content_type=content_type, **parts)
 

@@ -86,10 +86,12 @@ class TaskRun:
         except Exception as error:  # of an errback or a handler; the failure is stored by now
             self._end(error, states.FAILURE)
             raise
+
         state, value = (info.state, info.retval) if info else (states.SUCCESS, result)
         if state == states.SUCCESS:
             self.outbox.detach_retry()
         outcome = self._end(value, state)
+
         if self.outbox.retry or state == states.RETRY:
             self._retry(value if state == states.RETRY else None, result)
         if state == states.REJECTED and value.requeue:
@@ -108,8 +110,10 @@ class TaskRun:
         hard = hard or task.time_limit or self._owner.time_limit
         soft = soft or task.soft_time_limit or self._owner.soft_time_limit
         arguments = request.id, request.args, request.kwargs, request.request_dict
+
         with logging_errors(request):
             request.on_accepted(os.getpid(), monotonic())
+
         try:
             if hard or soft:
                 result, info, seconds, text = self._within_limits(task, arguments, hard, soft)
@@ -118,6 +122,7 @@ class TaskRun:
         except BaseException:
             worker_state.task_ready(request)
             raise
+
         with logging_errors(request):
             request.on_success((1, result, seconds) if info else (0, text, seconds))
         return result, info
@@ -173,10 +178,12 @@ class TaskRun:
         self._lock = threading.Lock()
         self._started = perf_counter()
         self._thread = own_thread()
+
         cancellations: list[Callable[[], None]] = []
         # Code in C that keeps the interpreter lock also stops the alarms.
         has_backstop = hard and self._owner.may_exit and not self._call["wire"].has_reader
         reported = own_call() or interrupts
+
         try:
             reported.time_limit = hard or soft
             if soft:
@@ -230,6 +237,7 @@ class TaskRun:
         if not self._owner.may_exit:
             self._interrupt(TimeLimitExceeded)
             return
+
         with self._lock:
             if not self._thread or self.has_ended:
                 return
@@ -238,6 +246,7 @@ class TaskRun:
             error = TimeLimitExceeded(limit)
             failure = {**failure_of(error), "traceback": stack_of(frame_of(self._thread))}
             failure.update(message=f"it ran longer than {limit:g} s", exits=not wire.has_reader)
+
             try:
                 self._report_hard_limit(error, limit)
             finally:

@@ -205,17 +205,21 @@ def load(
         for name, value in (os.environ if environ is None else environ).items()
     }
     environ = dict(environ.items() - {OLD_SENDER_GUARD})
+
     environment, chosen_by = _choose_environment(environ, overrides or {})
     sources = _read_sources(environ, overrides or {}, given)
     _refuse_empty_ssh(sources)
     context, paths = sources.context, sources.paths
+
     values, origin = _gather(sources)
     origin["environment"] = chosen_by
     check_required(values, environ)
+
     is_default = uses_host and _names_no_cluster(sources, values)
     if is_default and (host_config_file := installed_cluster.find_config_file()):
         values |= installed_cluster.read_urls(host_config_file)
         origin |= dict.fromkeys(SERVERS, str(host_config_file))
+
     _check_one_cluster(origin)
     state = values["state"] or f"sqlite:///{paths.data / 'state.db'}"
     broker = values["broker"] or f"embedded:///{paths.data / 'broker.db'}"
@@ -256,6 +260,7 @@ def _choose_environment(
     parent = environ.get(PARENT_NETWORK, "")
     is_production = environ.get(PARENT_IN_PRODUCTION) == parent
     of_task = "" if is_production else environments.environment_in_name(parent)
+
     if given := overrides.get("environment"):
         chosen = environments.parse(given, "--environment")
         if of_task and chosen != of_task:
@@ -264,6 +269,7 @@ def _choose_environment(
                 remedy="omit --environment",
             )
         return chosen, LINE
+
     if of_task:
         return of_task, f"environment {PARENT_NETWORK}"
     if (text := environ.get(environments.VARIABLE)) is not None:
@@ -344,9 +350,11 @@ class _Sources(Struct, frozen=True):
         yield from self.context_layers_if("file")
         yield from self.context_layers_if("project")
         yield self.project
+
         for name, path in find_credentials(self.environ):
             yield {name: f"@{path}"}, f"credential {path.name}"
         yield from self.context_layers_if("environment")
+
         if self.environ.get("FLOWCTL_SSH"):
             _check_only_ssh(
                 [name for name in SERVERS if self.environ.get(f"FLOWCTL_{name.upper()}")]
@@ -355,6 +363,7 @@ class _Sources(Struct, frozen=True):
             variable = f"FLOWCTL_{name.upper()}"
             if self.environ.get(variable):
                 yield {name: self.environ[variable]}, f"environment {variable}"
+
         yield from self.context_layers_if("line")
         yield self.line
 
@@ -363,6 +372,7 @@ def _read_sources(environ: Mapping[str, str], overrides: Mapping[str, str], give
     user_paths = find_paths(environ)
     document = _read_file(user_paths.config)
     project, project_file = project_of(_here())
+
     by_line, by_variable = overrides.get("context"), environ.get("FLOWCTL_CONTEXT")
     if of_client := environ.get(CLIENT_CONTEXT):  # that name stands for the default of this user
         by_line = None if by_line == of_client else by_line
@@ -378,12 +388,14 @@ def _read_sources(environ: Mapping[str, str], overrides: Mapping[str, str], give
     )
     name = _from_file("context", str(name).strip(), selection_origin)
     context = find(contexts_in(document, user_paths.config), name, selection_origin)
+
     home = Path(context.home) if context and context.home else None
     # `--context` also overrides the variables that move single folders, such as FLOWCTL_DATA.
     path_variables = {} if selected_by == "line" else environ
     context_paths = (
         find_paths({**path_variables, "FLOWCTL_HOME": str(home)}) if home else user_paths
     )
+
     home_settings = _settings_as_text(_read_file(home / "config.toml")) if home and context else {}
     from_context = context.values() if context else {}
     return _Sources(
@@ -419,6 +431,7 @@ def _here() -> Path:
 def _gather(sources: _Sources) -> tuple[dict[str, str], dict[str, str]]:
     values = dict(DEFAULTS)
     origin = dict.fromkeys(DEFAULTS, "default")
+
     for layer, place in sources.layers():
         urls = {}
         if address := layer.get("ssh", "").strip():
@@ -428,6 +441,7 @@ def _gather(sources: _Sources) -> tuple[dict[str, str], dict[str, str]]:
         for name, value in {**layer, **urls}.items():
             values[name] = value.strip()
             origin[name] = place
+
     for name in DEFAULTS:
         if name != "secret_keys":  # it names a file in both forms
             values[name] = _from_file(name, values[name], origin[name])
@@ -470,6 +484,7 @@ def _read_file(config: Path) -> Mapping[str, Any]:
         raise Misconfigured(
             f'{config}: unknown setting "{unknown[0]}"', remedy=f"use one of {known}"
         )
+
     named = contexts_in(document, config).values()
     urls = [
         *document.values(),
@@ -505,11 +520,13 @@ def _from_file(name: str, value: str, origin: str) -> str:
     """Return the content of the file if `value` is `@/path`, else the value itself."""
     if not value.startswith("@"):
         return value
+
     path = Path(value[1:])
     try:
         secret = read_secret(path)
     except OSError as error:
         raise Misconfigured(f"{origin}: cannot read {path}: {error.strerror}") from error
+
     # Empty would mean the default: the embedded cluster, all networks, all sources.
     is_empty = not secret and name != "adaptors"
     if is_empty or (name not in _LISTS and len(secret.splitlines()) > 1):

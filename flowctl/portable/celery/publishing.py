@@ -27,6 +27,7 @@ from flowctl.portable.celery.messages import (
 )
 from flowctl.portable.celery.names import priority_of, socket_of
 from flowctl.portable.formats import json_values
+from flowctl.portable.formats.references import LARGE
 from flowctl.portable.tasks.durations import to_delay
 
 JSON = "application/json"
@@ -99,13 +100,16 @@ def to_protocol_2(message: dict[str, Any]) -> None:
     headers = message["headers"]
     if method := headers.pop("compression", None):
         message["body"] = compression.decompress(message["body"], method)
+
     if "task" in headers:
         return
+
     fields = serialization.loads(
         message["body"], message["content-type"], message["content-encoding"], force=True
     )
     if not (isinstance(fields, dict) and {"task", "id"} <= fields.keys()):
         return
+
     canvas = {name: fields.pop(name, None) for name in CANVAS}
     body = fields.pop("args", ()), fields.pop("kwargs", {}), canvas
     serializer = serialization.registry.type_to_name[message["content-type"]]
@@ -123,6 +127,7 @@ def task_message(
     for name in _IDS:
         if not isinstance(headers.get(name), _TEXT):  # such as a `uuid.UUID`
             headers[name] = str(headers[name])
+
     entry = pack_headers(headers)
     number = properties["priority"]
     delivery = {**properties["delivery_info"], "priority": number}
@@ -131,12 +136,15 @@ def task_message(
         entry["reply_to"] = str(reply_to)
     if given := _further_properties(properties, headers):
         entry["properties"] = given
+
     for name in entry.keys() & {"headers", "stamps"}:
         entry[name] = json.loads(tagged.dumps(entry[name]))
+
     priority = priority_in(app, number)
     eta = time_of(headers["eta"], app) if headers.get("eta") else None
     if stand_in := stand_in_of(message, app):
         entry[STAND_IN] = stand_in
+
     value = _input(message, entry, parameters)
     return TaskMessage(headers["task"], headers["id"], queue, value, priority, eta)
 
@@ -164,17 +172,39 @@ def _input(
     body = message["body"]
     parts = _strict_json(body) if message["content-type"] == JSON else None
     if parts is None or CELERY in parts[1] or REST in parts[1]:
-        entry["body"] = encode_body(message["content-type"], message["content-encoding"], body)
-        for name in entry.keys() & {"argsrepr", "kwargsrepr"}:
-            entry[name] = entry[name].encode(errors="backslashreplace").decode()
-        return {CELERY: entry}
+        return _with_encoded_body(message, entry)
+
     args, kwargs, canvas = parts
+    of_headers = dict(entry) if STAND_IN in entry else None
     entry.update((name, part) for name, part in canvas.items() if part is not None)
     if len(body) < _SHORT:
         for name, value in (("argsrepr", tuple(args)), ("kwargsrepr", kwargs)):
             if entry.get(name) == repr(value):
                 del entry[name]
-    return pack_arguments(args, kwargs, parameters, entry)
+
+    value = pack_arguments(args, kwargs, parameters, entry)
+    # The message must keep the stand-in, or records would show the stored arguments.
+    if of_headers and len(body) >= _SHORT and _is_stored_whole(value):
+        return _with_encoded_body(message, of_headers)
+    return value
+
+
+def _with_encoded_body(message: dict[str, Any], entry: dict[str, Any]) -> dict[str, Any]:
+    """Return the input in which arguments and canvas are one text."""
+    kind, encoding = message["content-type"], message["content-encoding"]
+    entry["body"] = encode_body(kind, encoding, message["body"])
+
+    for name in entry.keys() & {"argsrepr", "kwargsrepr"}:
+        entry[name] = entry[name].encode(errors="backslashreplace").decode()
+    return {CELERY: entry}
+
+
+def _is_stored_whole(value: dict[str, Any]) -> bool:
+    """Return whether an input is so large that its message would have only a reference."""
+    from flowctl.portable.formats.value_files import ValueWriter  # its imports take time
+
+    body = json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode(errors="replace")
+    return len(body) > LARGE and not ValueWriter().separate_members(value, body)
 
 
 _decode = json.JSONDecoder(parse_constant=json_values.refuse_constant).decode

@@ -36,10 +36,24 @@ def warnings(control: Control, network: str) -> list[str]:
     ):
         notes.append(
             f"users of this network will not read the records of the deleted network {network}, "
-            "but they get its keys, and the messages that it has left in queues and in the trash "
-            f"(flowctl queue ls -n {network})"
+            f"but they get {_left_behind(network)}"
         )
     return notes
+
+
+def notices(control: Control, network: str) -> list[str]:
+    """Return what a new network inherits where no rights are involved; `--strict` accepts that."""
+    is_reused = not control.limits() and control.store.flows.has_deleted_records(network)
+    if not is_reused or _has_logins(control):
+        return []
+    return [f"an earlier {network} was deleted, and the new one gets {_left_behind(network)}"]
+
+
+def _left_behind(network: str) -> str:
+    return (
+        "its keys, and the messages that it has left in queues and in the trash "
+        f"(flowctl queue ls -n {network})"
+    )
 
 
 def _has_logins(control: Control) -> bool:
@@ -55,6 +69,7 @@ def end(control: Control, network: str) -> None:
     """
     if not (logins := _former_logins(control, network)):
         return
+
     store = control.store
     users = (control.token, store.accounts.current())
     if any(user and not user.may(Right.ADMINISTER) for user in users):
@@ -67,6 +82,7 @@ def end(control: Control, network: str) -> None:
         )
     if any(network in account.networks for account in store.accounts.list_accounts()):
         accounts.check_changeable(control)
+
     changed = store.journal.run_locked(lambda: _remove(control, network))
     accounts.renew_permissions(control, changed)
 
@@ -85,13 +101,16 @@ def _remove(control: Control, network: str) -> list[Account]:
     store = control.store
     if any(present.name == network for present in store.flows.networks()):
         return []
+
     tokens = [token for token in store.tokens.list_tokens() if network in token.networks]
     limited = [account for account in store.accounts.list_accounts() if network in account.networks]
     changed = [_without_network(account, network) for account in limited]
+
     for token in tokens:
         store.tokens.limit(_without_network(token, network))
     if changed:
         store.accounts.run_locked(lambda: list(map(store.accounts.update, changed)))
+
     objects = (
         *(f"token/{token.name}" for token in tokens),
         *(f"user/{account.name}" for account in changed),

@@ -73,12 +73,14 @@ def _of_network(
     served = [socket.name for socket in sockets]
     is_connected = PlugRow.source.in_(served) | PlugRow.target.in_(served)
     plugs = flow_queries.plugs(database, PlugRow.network == network, is_connected)
+
     others = network_links.from_network(database, network)
     by_field = {socket.name for socket in sockets if socket.spec.join.field}
     linked = network_links.filled_arguments(database, network) if by_field else {}
     collectors = read_collectors(database, network)
     unpaced = _unpaced_plugs(database, network, sockets)
     targets = _targets(database, network, [plug for plug in plugs if plug.spec.source in served])
+
     shares = _shares(database, network, names)
     to_kill, to_replace = _pids_to_end(database, network)
     known, canaries = _sides(database, processors)
@@ -89,12 +91,14 @@ def _of_network(
     other_names = _other_names(database, network)
     divided = priorities(database)
     environment = Environments(database).of(network)
+
     assigned = []
     for deployment in deployments:
         hosted = {socket.name for socket in sockets if socket.processor == deployment.processor}
         outbound = tuple(plug for plug in (*plugs, *others) if plug.spec.source in hosted)
         inbound = tuple(plug for plug in plugs if plug.spec.target in hosted)
         consumed = {queues[name] for name in hosted} | {plug.queue for plug in inbound}
+
         assigned.append(
             Assignment(
                 deployment=deployment,
@@ -213,13 +217,16 @@ def _unpaced_plugs(database: Database, network: str, sockets: Sequence[Socket]) 
     own_limits = _named_limits(sockets)
     if not (own_streams or own_limits):
         return frozenset()
+
     all_sockets = flow_queries.sockets(database, SocketRow.network == network)
     streams = {socket.name for socket in all_sockets if socket.spec.stream}
     plugs = flow_queries.plugs(database, PlugRow.network == network)
     specs = [plug.spec for plug in plugs]
+
     limits = _named_limits(all_sockets)
     users = Counter(limits.values())
     sharing = {socket for socket, limit in own_limits.items() if users[limit] > 1}
+
     relevant = [
         plug for plug in plugs if plug.spec.source in own_streams or plug.spec.target in sharing
     ]
@@ -247,6 +254,7 @@ def _running_commits(
     }
     if not versions:
         return {}
+
     fields = (
         WorkerRow.processor,
         WorkerRow.commit,
