@@ -158,6 +158,8 @@ def test_the_input_is_changed_before_it_runs_again(ran: Home) -> None:
         await screen.press("e")
         await screen.until_shows("run again with: ")
         await screen.press("left", "left", *"me", "enter")
+        await screen.until_shows("repeat 1 call")
+        await screen.press("y")
         await screen.until_shows("runs again with a new input")
 
     ran.play(play)
@@ -281,7 +283,7 @@ def test_tags_and_versions_select_calls_runs_and_errors(ran: Home) -> None:
         await screen.until_shows(" 1 call ")
         assert screen.main_screen.view.command() == "flowctl ls calls --ran-by mail@4"
         screen.main_screen.command_line.run("runs /tag=order=17")
-        await screen.until_shows(" 1 run ")
+        await screen.until_shows("[1 run]")
         screen.main_screen.command_line.run("errors /tag=17")
         await screen.until_shows("no address")
         await screen.press("D")
@@ -322,6 +324,8 @@ def test_an_edit_hides_the_unset_fields_and_sets_the_changed_one(ran: Home) -> N
         await screen.press("e")
         await screen.until_shows('run again with: {"cc": null, "to": ""}')
         await screen.press("left", "left", *"me", "enter")
+        await screen.until_shows("repeat 1 call")
+        await screen.press("y")
         await screen.until_shows("runs again with a new input")
 
     ran.play(play)

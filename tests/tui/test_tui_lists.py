@@ -68,7 +68,7 @@ def test_rows_are_sorted_filtered_and_widened(busy: Home) -> None:
         await screen.type("/mail|store")
         assert "3 of 6 processors" in screen.heading
         await screen.press("enter", "escape")
-        assert screen.heading.startswith("╭─ 6 processors")
+        assert screen.heading.startswith("╭─ tasks · [6 processors]")
 
     busy.play(play, size=(160, 30))
 
@@ -207,7 +207,7 @@ def test_an_object_is_described_and_its_text_searched(home: Home, tmp_path: Path
         assert copied.read_text() == "flowctl show processor shop/parse -o yaml"
         await screen.press("c")
         await screen.until_shows("lines")
-        await screen.press("escape", "escape")
+        await screen.press("escape")
         await screen.until_shows("3 processors")
         assert here(screen) == "shop/parse", "one comes back to where one was"
 
@@ -320,7 +320,7 @@ def test_inactive_key_shows_the_reason(home: Home) -> None:
                 "t does nothing on a processor; on an approval, call, failure, message, run: timeline",
             ),
             ("i", "i does nothing here; in graphs: choose the numbers shown on the lines"),
-            ("tab", "Tab does nothing here; in dashboards, events, history, runs: next panel"),
+            ("tab", "Tab does nothing here; in dashboards, runs, events: next panel"),
             ("_", "_ does nothing; ? shows the keys"),
         ):
             await screen.press(key)

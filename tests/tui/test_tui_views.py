@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.tui.commands import commands, user_config
+from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.registry import registry
 from flowctl.tui.views import VIEW_TABS
@@ -69,7 +70,6 @@ def test_a_plugin_is_offered_only_where_its_former_view_was(home: Home) -> None:
         "users": "users q/orders.store.save",
         "find": "find 4711",
         "call": f"describe call/{sample_cluster.id_of('call', 7)}",
-        "message": "message message/orders.mail.send.dead 1",
         "yaml": "yaml proc/orders/enrich",
     }
     plugins = "".join(f'[{view}]\nin = "{view}"\nrun = ["x"]\n' for view in places)
@@ -82,6 +82,10 @@ def test_a_plugin_is_offered_only_where_its_former_view_was(home: Home) -> None:
 
             offered = [action.id for action in screen.main_screen.active() if "plugin" in action.id]
             assert offered == [f"plugin.{view}"]
+
+        letter = Target("message", "orders.mail.send.dead 1")
+        screen.main_screen.navigation.go(ViewLocation("describe", letter))
+        assert {"message", "call"} & screen.main_screen.scopes == {"message"}
 
     home.play(play)
 

@@ -99,7 +99,7 @@ class Effect:
     @property
     def label(self) -> str:
         """Its name in confirmations."""
-        return "retry" if self.verb == "requeue" else self.verb
+        return {"requeue": "retry", "again": "repeat"}.get(self.verb, self.verb)
 
 
 @dataclass(frozen=True)

@@ -105,7 +105,7 @@ def test_charts_have_axes_and_go_back_in_time(busy: Home) -> None:
         await at_hosts(screen)
         await screen.press("s")
         await screen.until_shows("CPU 43%")
-        assert "last 1h" in screen.heading
+        assert "last 1h" in screen.text
         assert "100%┤" in screen.text
         assert "11:00 " in screen.text
         assert any("⠀" < char <= "⣿" for char in screen.text)
