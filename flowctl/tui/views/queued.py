@@ -1,6 +1,6 @@
 """The messages of a queue, read without removing them.
 
-A group of failures is named `SOCKET EXCEPTION`, and stands here for the dead letters of that socket.
+A group of failures, named `SOCKET EXCEPTION`, stands here for the dead letters of that socket.
 """
 
 from __future__ import annotations

@@ -45,6 +45,7 @@ from flowctl.tui.core import confirmation
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
+from flowctl.tui.views.source import SourceView
 from flowctl.tui.widgets.code_panel import CodePanel, Page, Remark
 from flowctl.tui.widgets.panels import Chooser
 
