@@ -156,6 +156,12 @@ class MemoryBroker:
         messages = (queued.message for queued in last)
         return [Envelope(sent.run_id, sent.parent, sent.sent_at) for sent in messages]
 
+    def sample(self, queue: QueueName, limit: int) -> list[Message] | None:
+        """Return messages at equal distances."""
+        waiting = self._filled.get(queue, ())
+        step = len(waiting) // limit + 1
+        return [queued.message for queued in islice(waiting, 0, None, step)]
+
     def browse(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield all messages of a queue."""
         if messages := [queued.message for queued in self._items(queue)]:

@@ -331,6 +331,13 @@ class Broker(Protocol):
         """
         ...
 
+    def sample(self, queue: QueueName, limit: int) -> list[Message] | None:
+        """Return up to `limit` ready messages from all over a queue; large bodies may be empty.
+
+        Returns None where `newest` does.
+        """
+        ...
+
     def browse(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield all ready messages, oldest first, some at once, leaving each where it is.
 

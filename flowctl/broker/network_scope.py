@@ -46,6 +46,10 @@ class ScopedBroker:
         """Return the last ready and delivered messages."""
         return self._broker.newest(queue, limit) if self._visible([queue]) else []
 
+    def sample(self, queue: QueueName, limit: int) -> list[Message] | None:
+        """Return some of the ready messages."""
+        return self._broker.sample(queue, limit) if self._visible([queue]) else []
+
     def browse(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield all ready messages, oldest first."""
         return self._broker.browse(self._require_visible(queue))

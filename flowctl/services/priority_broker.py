@@ -222,6 +222,18 @@ class PriorityBroker:
             envelopes += of_part
         return envelopes
 
+    def sample(self, queue: QueueName, limit: int) -> list[Message] | None:
+        """Return messages of each part, in proportion to its length."""
+        depths = self.physical.depth(self._all_parts([queue]))
+        ready = max(1, sum(depth.ready for depth in depths.values()))
+
+        messages: list[Message] = []
+        for part, depth in depths.items():
+            if (of_part := self.physical.sample(part, limit * depth.ready // ready)) is None:
+                return None
+            messages += of_part
+        return messages
+
     def browse(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield all ready messages in the order of `peek`."""
         for part in self._present_parts(queue):

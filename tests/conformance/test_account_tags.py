@@ -43,6 +43,11 @@ def test_an_account_finds_only_what_it_may_read(team: Team, name: str, tags: lis
     with team.store(name) as store:
         assert store.tags.of_run("r", 10) == tags
         assert store.tags.of_runs(["r", "untagged"], 10) == ({"r": tags} if tags else {})
+        plain = [Tag(tag.name, tag.value) for tag in tags]
+        assert sorted(store.tags.with_one_value_in(["r"])["r"]) == plain
+        assert sorted(store.tags.received_in(["r"], ["r"])) == [(tag, "r") for tag in plain]
+        assert store.traffic.run_search.sample_held("shop.parse.rows", 9).size == 0
+        assert not any(size for _, size in store.traffic.run_search.sample_queued("shop.a.b", 9))
         found = {value for value in ("4711", "ch") if store.tags.matches((value,), "", 10)}
         assert found == {tag.value for tag in tags}
         assert bool(store.tags.matches(("ch", "order=4711"), "", 10)) == (name == "ana")

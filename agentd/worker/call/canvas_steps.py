@@ -25,10 +25,11 @@ from flowctl.base import decoding
 from flowctl.base.text.formatting import first_of
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import socket_queue
+from flowctl.model.calls.bound_inputs import named_arguments
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import BOUND, COMPLETE, FAILURE, START, Canvas, Launch, Node
 from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.inputs import ARGUMENTS, as_json
+from flowctl.model.calls.inputs import as_json
 from flowctl.model.calls.messages import (
     REJECTED,
     RESULT_PLUG,
@@ -248,31 +249,9 @@ def bind(call: ActiveCall, arguments: Sequence[Argument]) -> None:
     call.named = True
 
 
-def named_arguments(bound: Value, arguments: Sequence[Argument]) -> Value:
-    """Return the arguments that `bind` makes of an input with bound values."""
-    given = decoding.decode(bound.body, _Bound)
-    names = [argument.name for argument in arguments if argument.kind in _FILLED]
-    values = dict(zip(names, given.args, strict=False)) | given.named
-    free = [name for name in names if name not in values]
-    if free and not given.args:
-        values[free[0]] = given.input
-    return Value(msgspec.json.encode(values), ARGUMENTS)
-
-
 def bound_input(call: ActiveCall, arguments: Sequence[Argument]) -> Value:
     """Return the whole input of a call as `bind` would make it."""
     if call.input.content_type == BOUND:
         call = copy(call)  # its own input waits for the parameters of the loaded task
         bind(call, arguments)
     return call.whole_input()
-
-
-_FILLED = ("POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD", "KEYWORD_ONLY")
-
-
-class _Bound(msgspec.Struct):
-    """The body of an input with bound values."""
-
-    input: msgspec.Raw = msgspec.Raw(b"null")
-    args: list[msgspec.Raw] = []
-    named: dict[str, msgspec.Raw] = {}

@@ -5,12 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.call.canvas_steps import bound_input, named_arguments
-from flowctl.model.calls.canvas import BOUND
+from agentd.worker.call.canvas_steps import bound_input
 from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.messages import Message
 from flowctl.model.calls.tags import TagRow, given_rows, input_rows
-from flowctl.model.networks.flow import Argument, Socket
+from flowctl.model.networks.flow import Argument
 
 
 def arriving_tags(call: ActiveCall, arguments: Sequence[Argument]) -> list[TagRow]:
@@ -25,18 +23,6 @@ def arriving_tags(call: ActiveCall, arguments: Sequence[Argument]) -> list[TagRo
         return rows
     arguments = arguments or (socket.task.arguments if socket.task else ())
     return rows + input_rows(socket, [(message, bound_input(call, arguments))], arguments)
-
-
-def waiting_tags(socket: Socket, messages: Sequence[Message]) -> list[TagRow]:
-    """Return the tags in the inputs of messages for a socket, and those given to new runs."""
-    firsts = (message for message in messages if not message.parent)
-    rows = [row for first in firsts for row in given_rows(first, socket.network, socket.name)]
-    arguments = socket.task.arguments if socket.task else ()
-    inputs = [
-        (message, named_arguments(message, arguments) if message.content_type == BOUND else message)
-        for message in messages
-    ]
-    return rows + input_rows(socket, inputs, arguments)
 
 
 def sent_tags(finished: Finished) -> list[TagRow]:

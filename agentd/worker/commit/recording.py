@@ -10,13 +10,14 @@ from contextlib import suppress
 import msgspec
 
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.call.tags import sent_tags, waiting_tags
+from agentd.worker.call.tags import sent_tags
 from agentd.worker.commit.commits import Commit
 from flowctl.errors import FlowError, Unavailable
 from flowctl.model.addresses import QueueName, split_queue
 from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.messages import Failure, Message, Outgoing
 from flowctl.model.calls.tags import TagRow
+from flowctl.model.calls.waiting_tags import waiting_tags
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 

@@ -45,6 +45,7 @@ from flowctl.broker.embedded.reader import (
     read_newest,
     read_queues,
     read_ready,
+    read_sample,
 )
 from flowctl.broker.embedded.replies import ReplyListener, ReplySender
 from flowctl.broker.embedded.rows import NewMessage, Transaction
@@ -182,6 +183,11 @@ class EmbeddedBroker:
         """Return the last ready and delivered messages."""
         self._try_to_catch_up()
         return self._reader.run(lambda connection: read_newest(connection, queue, limit))
+
+    def sample(self, queue: QueueName, limit: int) -> list[Message] | None:
+        """Return some of the ready messages."""
+        self._try_to_catch_up()
+        return self._reader.run(lambda connection: read_sample(connection, queue, limit))
 
     def browse(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield all ready messages, oldest first, some at once."""

@@ -19,6 +19,8 @@ Place = tuple[int, int]
 """Where a message is in its queue."""
 EXPORTED = 50
 """Messages that are exported at once: each may have 16 MB."""
+_SAMPLED_BODY = 16_384
+"""Bytes up to which a sample has the body of a message."""
 
 
 class Reader(FileUser):
@@ -109,6 +111,19 @@ def read_newest(connection: sqlite3.Connection, queue: QueueName, limit: int) ->
             sent = show(properties, b"")
             envelopes[number] = Envelope(sent.run_id, sent.parent, sent.sent_at, owner != READY)
     return list(envelopes.values())
+
+
+def read_sample(connection: sqlite3.Connection, queue: QueueName, limit: int) -> list[Message]:
+    """Return ready messages from all over a queue; the same ones while they wait."""
+    # Fibonacci hashing: every n-th message would miss senders that take turns.
+    rows = connection.execute(
+        "SELECT properties, CASE WHEN length(body) <= ? THEN body ELSE x'' END FROM content"
+        f" WHERE id IN (SELECT id FROM message WHERE owner = {READY}"
+        " AND queue = (SELECT id FROM queue WHERE name = ?)"
+        " ORDER BY id % 2147483648 * 2654435761 % 4294967296 LIMIT ?)",
+        (_SAMPLED_BODY, queue, limit),
+    )
+    return [show(properties, body) for properties, body in rows]
 
 
 def export(

@@ -277,6 +277,10 @@ class RabbitBroker:
         """Return None: the messages would be hidden from consumers, and then redelivered."""
         return None
 
+    def sample(self, queue: QueueName, limit: int) -> list[Message] | None:
+        """Return None, for the same reason as `newest`."""
+        return None
+
     def browse(self, queue: QueueName) -> Iterator[list[Message]]:
         """Yield all ready messages, read at once: RabbitMQ has no position to continue from."""
         is_read = self._ordered.must_read(queue)

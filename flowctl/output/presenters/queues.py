@@ -5,17 +5,20 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 
+from msgspec.structs import replace
+
 from flowctl.errors import Denied
 from flowctl.model.addresses import QueueName
 from flowctl.model.summaries import QueueRow, urgency
 from flowctl.output.presenters.selection import Page, Selection
 from flowctl.output.render.basics.searches import RowFilter, search
-from flowctl.output.render.basics.table import Sheet, Table, bounded_table, tables
+from flowctl.output.render.basics.table import Sheet, Table, bounded_table, builtin, tables
+from flowctl.output.render.calls import backlog_tags as tag_views
 from flowctl.output.render.calls import call_tables as traffic_views
 from flowctl.output.render.cluster.health import with_findings
 from flowctl.output.render.networks import flow_tables as flow_views
 from flowctl.services.control import Control
-from flowctl.services.queues import hidden_messages, orphaned_queues, queues, trash
+from flowctl.services.queues import backlog_tags, hidden_messages, orphaned_queues, queues, trash
 from flowctl.services.waits import blocked_messages
 
 
@@ -58,11 +61,17 @@ def _queue(control: Control, name: str) -> Sheet:
     (row,) = blocked_messages.explain_queues(
         control, rows or [QueueRow(full, "", orphaned_queues.LEFT, full)]
     )
+
+    tags = backlog_tags.count(control, row)
+    by_tag = [(tag_views.TITLE, tag_views.table(tags, now))] if tags.tags else []
+
     oldest: tuple[tuple[str, Table], ...] = ()
     with suppress(Denied):  # everyone may see the length of a queue
         if row.total:
             oldest = (("Oldest messages", message_table(control, full, 10)),)
-    sheet = flow_views.row_sheet("queue", full, flow_views.QUEUES, row, now, *oldest)
+
+    sheet = flow_views.row_sheet("queue", full, flow_views.QUEUES, row, now, *by_tag, *oldest)
+    sheet = replace(sheet, document=sheet.document | {"backlog": builtin(tags)})
     return with_findings(sheet, filter(None, [blocked_messages.finding(row)]))
 
 

@@ -99,6 +99,11 @@ def newest(control: Control, queue: QueueName, limit: int) -> list[Envelope] | N
     return control.broker.newest(queue, limit)
 
 
+def sample(control: Control, queue: QueueName, limit: int) -> list[Message] | None:
+    """Return messages from all over a queue of the broker; None where `newest` returns it."""
+    return control.broker.sample(queue, limit)
+
+
 def browse(control: Control, queue: QueueName) -> Iterator[list[Message]]:
     """Yield all messages in batches, in the order of `peek`.
 

@@ -16,6 +16,7 @@ from typing import Any
 from peewee import SQL, Case, fn
 
 from flowctl.model.addresses import QueueName, SocketName, queue_of, queue_prefix, split_queue
+from flowctl.model.calls.backlog_tags import RANDOM_PART, CallSample, WaitingCall
 from flowctl.model.calls.call_events import AWAITED, BY_USER
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.runs import OpenCalls, RunStatus
@@ -180,19 +181,34 @@ class RunSearch(Repository):
     @snapshot
     def count_queued(self, queues: Sequence[QueueName]) -> Counter[QueueName]:
         """Return for these queues of sockets how many ready messages belong to known runs."""
-        sent = QueuedCallRow
-        has_record = fn.EXISTS(CallRow.select(SQL("1")).where(CallRow.id == sent.call_id))
-        sources = (
-            (sent.call_id, sent.queue, ~has_record),
-            (CallRow.id, CallRow.network.concat(".").concat(CallRow.socket), _waits_for_worker()),
-        )
         counts = Counter({queue: self._count_cancelled(queue) for queue in queues})
-        for call_id, queue, is_waiting in sources:
+        for call_id, queue, is_waiting in _queued_sources():
             for chunk in chunks(queues):
                 query = call_id.model.select(queue.alias("name"), fn.COUNT(SQL("*")))
                 query = query.where(queue.in_(chunk), is_waiting, *_is_at_broker(call_id))
                 counts.update(dict(self.database.rows(query.group_by(SQL("1")))))
         return +counts
+
+    @snapshot
+    def sample_queued(self, queue: QueueName, limit: int) -> list[CallSample]:
+        """Return samples of the ready messages of a queue that belong to known runs."""
+        samples = []
+        for call_id, of_call, is_waiting in _queued_sources():
+            where = [of_call == queue, is_waiting, *_is_at_broker(call_id)]
+            samples.append(self._sample(call_id, call_id.model.parent, where, limit))
+        return samples
+
+    @snapshot
+    def sample_held(self, queue: QueueName, limit: int) -> CallSample:
+        """Return a sample of the held calls that came from a queue."""
+        where = [HeldCallRow.queue == queue, SQL("reason <> 'ended' AND reason <> 'running'")]
+        return self._sample(HeldCallRow.call_id, SQL("''"), where, limit)
+
+    def _sample(self, call_id: Any, parent: Any, where: Sequence[Any], limit: int) -> CallSample:
+        table = call_id.model
+        query = table.select(call_id, table.run_id, parent, SQL("COUNT(*) OVER ()")).where(*where)
+        rows = self.database.rows(query.order_by(fn.SUBSTR(call_id, RANDOM_PART + 1)).limit(limit))
+        return CallSample([WaitingCall(*row[:3]) for row in rows], rows[0][3] if rows else 0)
 
     def _count_cancelled(self, queue: QueueName) -> int:
         """Count the calls that were cancelled in a queue since a worker last received from it."""
@@ -301,6 +317,16 @@ class _Candidates:
             return []
         differs = first.select(SQL("1")).where(first.id == run_id, ~reduce(and_, where))
         return [~fn.EXISTS(differs)]
+
+
+def _queued_sources() -> tuple[tuple[Any, Any, Any], ...]:
+    """Return the ID, the queue and the condition of the calls that were sent in known runs."""
+    sent = QueuedCallRow
+    has_record = fn.EXISTS(CallRow.select(SQL("1")).where(CallRow.id == sent.call_id))
+    return (
+        (sent.call_id, sent.queue, ~has_record),
+        (CallRow.id, CallRow.network.concat(".").concat(CallRow.socket), _waits_for_worker()),
+    )
 
 
 def _waits_for_worker() -> Any:

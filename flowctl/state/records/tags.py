@@ -187,20 +187,36 @@ class Tags(Repository):
     @reading
     def received_by(self, run_id: str, ids: Collection[str]) -> list[tuple[Tag, str]]:
         """Return the same as `receivers` for some calls; a map may have a tag for each item."""
+        return self.received_in([run_id], ids)
+
+    @reading
+    def received_in(self, run_ids: Collection[str], ids: Collection[str]) -> list[tuple[Tag, str]]:
+        """Return the same for calls of several runs."""
         row = RunTagRow
         fields = [row.call_id, row.name, *_readable_value_columns(self.database)]
-        where = row.run_id == run_id, among(self.database, row.call_id, sorted(ids))
-        rows = select(self.database, fields, *where)
+        in_runs = among(self.database, row.run_id, sorted(run_ids))
+        is_received = among(self.database, row.call_id, sorted(ids))
+        rows = select(self.database, fields, in_runs, is_received)
         return [(Tag(name, "".join(values)), id_) for id_, name, *values in rows if any(values)]
 
     @reading
     def with_one_value(self, run_id: str) -> list[Tag]:
         """Return the tags of a run whose name has a single readable value there, by name."""
+        return sorted(self.with_one_value_in([run_id])[run_id])
+
+    @reading
+    def with_one_value_in(self, run_ids: Collection[str]) -> dict[str, list[Tag]]:
+        """Return the same for each of these runs, in any order."""
         row = RunTagRow
         value = SQL(" || ".join(column.name for column in _readable_value_columns(self.database)))
-        query = row.select(row.name, fn.MIN(value)).where(row.run_id == run_id, value != "")
-        query = query.group_by(row.name).having(fn.MIN(value) == fn.MAX(value))
-        return sorted(Tag(name, only) for name, only in self.database.rows(query))
+        query = row.select(row.run_id, row.name, fn.MIN(value))
+        query = query.where(among(self.database, row.run_id, sorted(run_ids)), value != "")
+        query = query.group_by(row.run_id, row.name).having(fn.MIN(value) == fn.MAX(value))
+
+        by_run: dict[str, list[Tag]] = {run_id: [] for run_id in run_ids}
+        for run_id, name, only in self.database.rows(query):
+            by_run[run_id].append(Tag(name, only))
+        return by_run
 
     @reading
     def known_runs(self, runs: Sequence[str]) -> set[str]:

@@ -29,11 +29,14 @@ from flowctl.services import object_names
 from flowctl.services.cluster import extensions, fleet, locks, processors, running_calls
 from flowctl.services.control import Control
 from flowctl.services.networks import edited_files, sockets
+from flowctl.services.queues import backlog_tags
 from flowctl.services.waits import waits
 
 _UNBLOCK = "all async calls wait for it: use `await`, `asyncio.to_thread`, or a plain `def`"
 
 _DAEMON_CHECKS = ("scheduler", "agents")
+_LONGEST_QUEUES = 3
+"""Queues of a processor whose tags are counted."""
 
 
 def why(control: Control, address: str) -> tuple[Processor, list[Finding]]:
@@ -109,6 +112,7 @@ def _explain(
         *_code(control, processor),
         *_long_calls(observation, processor, stall),
         *_waiting_reasons(observation, processor, can_scale=can_scale),
+        *_backlog_tags(observation, processor, socket),
         *of_processor,
     ]
 
@@ -247,6 +251,22 @@ def _waiting_reasons(
         has_obstacle = socket_state.find_obstacles(processor, row.target or row.owner)
         lacks_executors = can_scale and busy > 0 and not has_obstacle
         yield replace(waiting, remedy=scale_up) if lacks_executors else waiting
+
+
+def _backlog_tags(observation: Observation, processor: Processor, socket: str) -> Iterator[Finding]:
+    """Yield whose calls wait in the longest queues of a socket, or of the whole processor."""
+    rows = [
+        row
+        for row in observation.queues or ()
+        if row.role in ("socket", "plug") and row.reader == processor.name
+        if socket in ("", row.target or row.owner)
+    ]
+    rows.sort(key=lambda row: -(row.waiting or 0))
+
+    for row in rows[:_LONGEST_QUEUES]:
+        if shares := backlog_tags.count(observation.control, row).summary():
+            text = f"most frequent tags in {row.name}: {shares}"
+            yield findings.about_queue(row.name, processor.name, text)
 
 
 def _earlier_failures(control: Control, processor: Processor, socket: str) -> Iterator[Finding]:
