@@ -117,10 +117,20 @@ class UnrunCall(Struct, frozen=True, kw_only=True):
     def with_interruption(self, record: Call) -> UnrunCall:
         """Return this end with a warning, if the record shows that the function had started."""
         is_unfinished = record.status in (CallStatus.RECEIVED, CallStatus.RUNNING)
-        has_left_queue = self.failure.type in (PURGED, *BROKER_REASONS)
-        if not (record.started_at and is_unfinished and has_left_queue):
+        if not (record.started_at and is_unfinished):
             return self
-        message = f"{self.failure.message}; the call had started before, and may have had effects"
+        return self._with_warning("the call had started before, and may have had effects")
+
+    def with_possible_copy(self, *, is_leased: bool) -> UnrunCall:
+        """Return this end with a warning, if a worker may have another message of the call."""
+        if not (self.message.resent or (is_leased and not self.awaits_backoff)):
+            return self
+        return self._with_warning("a worker may have a second copy of the call, which still runs")
+
+    def _with_warning(self, warning: str) -> UnrunCall:
+        if self.failure.type not in (PURGED, *BROKER_REASONS):
+            return self
+        message = f"{self.failure.message}; {warning}"
         return structs.replace(self, failure=structs.replace(self.failure, message=message))
 
     def corrects(self, record: Call) -> bool:

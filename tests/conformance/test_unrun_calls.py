@@ -288,6 +288,27 @@ def test_a_purged_call_that_never_started_warns_of_no_effects(control: Control) 
     assert not warns_of_effects(control, step.id)
 
 
+@pytest.mark.parametrize("reason", ["purged", "expired"])
+def test_the_end_of_a_call_warns_of_a_copy_that_may_run(control: Control, reason: str) -> None:
+    set_up(control, network(ttl=3600))
+    resent = stores.message("resent", again=True, resent=True)
+    messages = [stores.message("leased"), resent, stores.message("single")]
+    control.store.traffic.owners.lease("w1", [CallId("leased")], 60.0)
+
+    if reason == "purged":
+        control.broker.publish([Outgoing(queue=WORK, message=message) for message in messages])
+        queues.purge(control, WORK)
+    else:
+        for message in messages:
+            expire(control, WORK, message)
+        scheduler(control).run()
+
+    ended = control.store.traffic.calls.find([message.id for message in messages])
+    assert [call.failure.type for call in ended] == [reason] * 3
+    warned = {call.id for call in ended if "may have a second copy" in call.failure.message}
+    assert warned == {"leased", "resent"}
+
+
 def test_a_lost_call_stays_open_while_another_copy_is_queued(control: Control) -> None:
     _, step = start_on_lost_host(control)
     queues.purge(control, WORK)

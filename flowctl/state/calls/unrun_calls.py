@@ -81,12 +81,16 @@ class UnrunCalls(Repository):
         # Nearly all have no record, and peewee is slow with long lists.
         ids = [(unrun.message.id,) for unrun in calls]
         recorded: _SendTimes = dict(look_up(self.database, _SENT_AT, ids))
-        unrun_by_id = _one_per_call(self._without_duplicates(calls, recorded), recorded)
+        leased = {id_ for (id_,) in self.database.rows(attended_ids(self.database))}
+        unrun_by_id = _one_per_call(self._without_duplicates(calls, recorded, leased), recorded)
 
         queued = [unrun.message for unrun in unrun_by_id.values() if may_have_row(unrun.message)]
         close_calls(self.database, [(message.run_id, message.id) for message in queued])
 
         unrun_by_id |= self._as_lost_starts(list(unrun_by_id.values()))
+        for id_, unrun in unrun_by_id.items():
+            unrun_by_id[id_] = unrun.with_possible_copy(is_leased=id_ in leased)
+
         records = self._lock_records(unrun_by_id.keys() & recorded)
         for record in records:
             unrun_by_id[record.id] = unrun_by_id[record.id].with_interruption(record)
@@ -166,19 +170,19 @@ class UnrunCalls(Repository):
         count_finished(self.database, (), canvases.finished.elements())
 
     def _without_duplicates(
-        self, calls: Sequence[UnrunCall], recorded: _SendTimes
+        self, calls: Sequence[UnrunCall], recorded: _SendTimes, leased: set[CallId]
     ) -> list[UnrunCall]:
         """Omit the messages whose calls continue without them, because they are held or leased."""
         gone = {(unrun.message.id,) for unrun in calls if unrun.failure.type in _LEFT_QUEUE}
         held = set(look_up(self.database, _HELD_ATTEMPTS, sorted(gone)))
+
         # Other leases do not count: if the host is lost, only a record lets the call end later.
-        leased = {*recorded, *(unrun.message.id for unrun in calls if unrun.is_purged_repeat)}
-        if leased:
-            leased &= {id_ for (id_,) in self.database.rows(attended_ids(self.database))}
+        repeats = (unrun.message.id for unrun in calls if unrun.is_purged_repeat)
+        continuing = leased & {*recorded, *repeats}
 
         def is_duplicate(unrun: UnrunCall) -> bool:
             message = unrun.message
-            is_leased = message.id in leased and not unrun.awaits_backoff
+            is_leased = message.id in continuing and not unrun.awaits_backoff
             return is_leased or (message.id, message.attempt) in held
 
         return [unrun for unrun in calls if not is_duplicate(unrun)]
