@@ -103,9 +103,11 @@ class StateSync(threading.Thread):
         self._measure_host = measure_host
         self._extensions = extensions
         self._set_requests = set_requests
+
         self._meters: dict[str, resources.UsageMeter] = {}
         """By the name of the worker."""
         self._load = HostLoad()
+
         self._updates: dict[tuple[object, ...], Update] = {}
         self._lock = threading.Lock()
         self._wake = threading.Event()
@@ -113,6 +115,7 @@ class StateSync(threading.Thread):
         """Set if the database has announced a change since the last read of the revision."""
         self._read_interval = POLL
         self._stopping = threading.Event()
+
         self._outage = "not asked yet"
         """Why the database is unavailable; empty once the assignments were read."""
         self._revision = -1
@@ -122,6 +125,7 @@ class StateSync(threading.Thread):
         self._assignments_read_at = 0.0  # 0 forces the next read
         self._reread_after = REREAD_INTERVAL
         self._requested = Desired.RUNNING
+
         self.lookout = Lookout(clock)
         self._lookout_due = 0.0
 

@@ -99,23 +99,28 @@ class Reader:
         self._buffer += data
         if len(self._buffer) < self._needed:
             return []
+
         frames: list[Frame] = []
         view = bytes(self._buffer)
         start = 0
         self._needed = _FIXED.size
+
         while len(view) - start >= _FIXED.size:
             kind, head_size, body_size = _FIXED.unpack_from(view, start)
             if head_size + body_size > _LIMIT:
                 raise Malformed("an executor sent data that are not a frame")
+
             end = start + _FIXED.size + head_size + body_size
             if end > len(view):
                 self._needed = end - start
                 break
+
             try:
                 head = _decode(view[start + _FIXED.size : end - body_size])
                 frames.append(Frame(_KINDS[kind], head, view[end - body_size : end]))
             except (KeyError, ValueError, msgspec.DecodeError) as error:
                 raise Malformed("an executor sent an unreadable frame") from error
             start = end
+
         del self._buffer[:start]
         return frames

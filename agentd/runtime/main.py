@@ -101,6 +101,7 @@ def answer(
     outcome: Outcome | dict[str, Any]
     started = time.perf_counter()
     temporary_files.begin_call(started)
+
     try:
         try:
             interrupts.is_armed = True
@@ -113,12 +114,14 @@ def answer(
         outcome = failure_of(error)
         if not getattr(source, "keeps_locals", False):
             release_locals(error)
+
     duration = time.perf_counter() - started
     if meter.is_on:
         meter.end(started + duration)
     console.end()
     if interrupts.error is None:
         temporary_files.end_call()
+
     if source.is_spent and isinstance(outcome, dict):
         outcome["exits"] = True
     send_outcome(wire, call, outcome, duration)

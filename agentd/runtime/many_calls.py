@@ -122,10 +122,13 @@ class ManyCalls:
         except BaseException as error:  # without this thread, all calls would wait forever
             os.write(2, failure_of(error)["traceback"].encode(errors="replace"))
             os._exit(70)
+
         if frame is None:
             os._exit(0)
+
         while self._calls and time.monotonic() < self._grace_ends:  # they may still clean up
             time.sleep(0.02)  # noqa: TID251 - this is the shutdown
+
         self._is_stopped = True
         self._needs_loop.set()
         self._loop.call_soon_threadsafe(self._loop.stop)
@@ -264,8 +267,10 @@ class ManyCalls:
         call = self._calls.get(head["id"])
         if call is None:
             return
+
         self._grace_ends = call.grace_ends = time.monotonic() + GRACE
         call.waits_for_threads = head.get("waits_for_threads", False)
+
         with self._lock:
             call.error = timeout_error() if head["is_timeout"] else CallCancelled()
             if task := call.task:

@@ -85,6 +85,7 @@ def snapshot(
     executors = [executor for side in pools for executor in side]
     processes = [executor.process for executor in executors]
     running = (call for executor in executors for call in executor.running_calls())
+
     return WorkerSnapshot(
         serving=pool.count_serving(),
         busy=sum(map(Pool.count_running, pools)),
@@ -177,11 +178,13 @@ class StatusReporter:
         self._written_at = 0.0
         self._calls = 0
         self._failed = 0
+
         self.reason = ""
         """Why the executors cannot start; empty if they can."""
         self.executor_generation = 0
         self.project_generation = -1
         self.built_generation = -1
+
         self.outage = ""
         """Why state or broker are unavailable; empty if they are available."""
         self._outages: dict[str, str] = {}
@@ -193,6 +196,7 @@ class StatusReporter:
         """Why large values cannot be stored or fetched."""
         self._warning = ""
         """Why further executors cannot start while others serve."""
+
         self.is_idle = False
         """Whether the worker ends because it had no calls for a while."""
 

@@ -88,17 +88,21 @@ class Worker:
         self._wakeup = Wakeup(self._selector, identity.wakeup_pipe, self._on_agent_change)
         self._inbox = Inbox(self._wakeup.ring, self._after_other_thread)
         self.shutdown = Shutdown(self._clock, self._tick_now)
+
         self._reporter = StatusReporter(identity.status)
         if self._wakeup.is_connected:
             self._reporter.set_environment(identity)
+
         self._in_flight: dict[Key, ActiveCall] = {}
         """All calls that were received and are not released yet."""
         self._assignment: Assignment | None = None
         self._executor_assignment: Assignment | None = None
         """The assignment with which executors start; the first one is known before it applies."""
+
         self._next_tick = 0.0
         self._supervise_at = self._timeout_at = inf
         self._has_timeouts = False
+
         callbacks = ExecutorCallbacks(
             self._on_ended,
             self._on_returned,
@@ -113,12 +117,14 @@ class Worker:
         self._admission = Admission(self._stable, self._clock)
         self._sides = Sides(self._stable, self._admission, self._selector, callbacks, self._clock)
         self._executors = self._sides.in_use
+
         self._connect(control)
 
     def _connect(self, control: Control) -> None:
         """Create the parts that use the broker, the database or the store of values."""
         self._partitions = PartitionIntake()
         self._long_calls = LongCalls(self._identity.worker, self._clock)
+
         self._consumer = self._make_consumer(control)
         self._consumer.on_blocking = self._inbox.callback_for(self._unblock)
         self._prefetch = PrefetchControl(
@@ -126,13 +132,16 @@ class Worker:
         )
         self._lingering = Lingering(self._admission, self._consumer, self._in_flight, self._clock)
         self._handover = Handover(control, self._consumer, self._in_flight.values())
+
         self._watcher = self._make_watcher(control)
         self._watcher.has_leases = self._has_calls
         self._idle_timer = IdleTimer(self._clock, has_agent=lambda: self._watcher.may_end)
+
         self._commands = Commands()
         self._mailbox = self._watcher.mailbox = CommandMailbox(
             control, self._identity, self._inbox.callback_for(self._deliver_commands)
         )
+
         self._committer = self._make_committer(control)
         self._value_transfers = ValueTransfers(
             control,
@@ -263,6 +272,7 @@ class Worker:
             log.info("the deployment was deleted")
             self.shutdown.begin()
             return
+
         self._triage.assign(assignment)
         # There may be more calls than new limits let start soon, or some for a socket that is no
         # longer the same.
@@ -270,14 +280,19 @@ class Worker:
             self._give_back()
         self._admission.backlogs.assign(self._triage.routes)
         self._stable.set_batches(sockets=assignment.sockets)
+
         if self._built_environment(assignment):
             self._set_up_executors(assignment)
         else:
+            # The build of a new checkout may fail, so executors keep the code that runs.
             self._set_up_executors(
                 executor_setup.with_built_code(self._executor_assignment, assignment)
             )
+
+        # Mark new tasks first, or `_consume` would fetch calls that no executor can run yet.
         self._triage.unloaded |= new_tasks(self._latest_assignment(), assignment)
         self._consume()
+
         self._return(withdraw_paused(self._admission, self._executors))
 
     def _set_intake(self, queues: frozenset[QueueName]) -> None:
@@ -313,10 +328,12 @@ class Worker:
         """Start an assignment's executors; replace running ones only if their setup changed."""
         before = self._executor_assignment
         self._executor_assignment = assignment
+
         # Executors may report their commands before `_assign`, which waits for the broker.
         self._mailbox.application = application_of(assignment.processor.spec.source)
         timeouts = (socket.spec.timeout for socket in assignment.sockets)
         self._has_timeouts = bool(self._timeout() or assignment.canary) or any(timeouts)
+
         is_new = before is None or needs_new_executors(before, assignment, self._identity)
         added = new_tasks(before or assignment, assignment)
         generation = assignment.processor.generation
@@ -328,12 +345,14 @@ class Worker:
             self._triage.unloaded |= added
             if before and needs_new_parameters(before, assignment):
                 self._partitions.has_loaded = False  # their parameters are not known yet
+
         # While the agent builds the new code, the executors keep their version.
         if not self._identity.has_project(generation):
             self._triage.unloaded |= added
         has_files = self._identity.has_project(generation) or (is_new and before is not None)
         if has_files and self._reporter.executor_generation == generation:
             self._stable.pool.set_version(assignment.processor.network_version)
+
         self._stable.pool.resize(assignment.processor.spec, assignment.deployment.concurrency)
         self._sides.assign(assignment, self._identity, self._reporter.executor_generation)
         self._tick()
@@ -568,10 +587,12 @@ class Worker:
     def _on_ready(self, head: dict[str, Any]) -> None:
         self._reporter.set_start_error("")
         self._loaded_code.ready()
+
         if (names := tuple(map(str, head.get("commands", ())))) != self._mailbox.names:
             self._mailbox.names = names
             self._committer.wake()
         self._deliver_commands()
+
         self._partitions.has_loaded = True
         if self._executor_assignment and self._identity.has_project(
             self._executor_assignment.processor.generation
@@ -580,11 +601,13 @@ class Worker:
                 self._executor_assignment, self._assignment or self._executor_assignment
             )
         self._consume()
+
         self._stable.set_batches(tasks=head.get("tasks") or [])
         if (tasks := tasks_of(head, self._executor_assignment)) != self._admission.tasks:
             self._admission.tasks = tasks
             self._watcher.show_tasks(tasks)
             self._committer.wake()
+
         self._tick()
 
     def _on_broken(self, reason: str) -> None:
@@ -600,11 +623,13 @@ class Worker:
         is_idle = self._stable.pool.is_idle and not self._triage.stopped_queues()
         self._next_tick = now + (idle_tick(self._executor_assignment) if is_idle else TICK)
         self._timeout_at = inf
+
         if now < self._triage.lanes_due:
             self._next_tick = min(self._next_tick, self._triage.lanes_due)
         elif self._partitions.is_connected:  # a new lane needs the broker
             self._triage.lanes_due = inf
             self._consume()
+
         if self._environment.is_overdue(now):
             self.shutdown.begin()
         if self.shutdown.has_begun and not self._stable.has_batches:
@@ -612,16 +637,19 @@ class Worker:
             self._committer.queue_watch.is_off = True
         if self.shutdown.is_cut_short:
             self._sides.cut_short()
+
         self._sides.maintain(self._timeout())
         self._executors = self._sides.in_use
         if self._triage.canary_tasks != self._sides.canary_tasks:
             self._triage.canary_tasks = self._sides.canary_tasks
             self._consume()
+
         self._set_prefetch()
         self._record_running(now)
         self._lease_waiting(now)
         self._value_transfers.tick(now, self._in_flight.values())
         self._report()
+
         if not self.shutdown.has_begun:
             self._end_if_idle(now)
 

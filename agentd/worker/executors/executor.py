@@ -136,6 +136,7 @@ def call_head(call: ActiveCall) -> dict[str, Any]:
         },
         **route.extras,
     }
+
     if call.members:
         head["batch"] = [(call_head(member), len(member.input.body)) for member in call.members]
     if call.stream:

@@ -238,17 +238,21 @@ class ExecutorManager:
             log.error("executor %d: %s", process.number, error)
             process.kill()
             frames = None
+
         # First, so that text from the pipes is assigned to the calls that these frames end.
         for stream in process.readable_streams():
             self._drain(executor, stream)
+
         if frames is None:
             self._on_exit(executor)
             return
+
         is_spent = False
         for frame in frames:
             if "is_last" in frame.head:  # first: the calls that it returns must go to others
                 self.pool.renew(executor, frame.head, self._clock.monotonic())
                 is_spent = True
+
         self._handle_frames(executor, frames)
         if is_spent:
             self._adjust_pool()

@@ -66,6 +66,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
     # Objects of data processors are not functions: the overrides contain functions that emit them.
     sockets = () if spec.type is ProcessorType.DATA else assignment.stable_sockets
     tasks = sorted({name for socket in sockets for name in socket.spec.functions()})
+
     return {
         "kind": str(source.kind),
         "module": source.module,
@@ -219,14 +220,17 @@ def start_process(
     variables = executor_variables(assignment, identity.secret_keys)
     check_assignment(assignment, identity.allowed_sources, variables.values)
     user = find_user(spec, identity.users)
+
     gpus = assign(Path(identity.status).parent, spec.resources.gpu, identity.token)
     if gpus is None:
         return None
+
     env = variables.values | gpus.variables(is_contained=bool(spec.container.image))
     env |= cluster_variables.for_processor(
         spec, identity.cluster_variables, env
     ) | cluster_variables.of_environment(identity.network, assignment.environment)
     options = ProcessOptions(identity.python, env, user, spec.container.image, spec.memory)
+
     try:
         launch, scratch = _launcher(options, spec, identity)
         spare = spare_executor.take(options)
@@ -234,10 +238,12 @@ def start_process(
     except BaseException:
         gpus.release()
         raise
+
     process.number = number
     process.since = now
     process.gpus = gpus
     process.mask = mask_of(assignment, identity, variables.secrets)
+
     place = process.temporary = _temporary_place(spec, identity, options)
     own = {
         "scratch": scratch,
@@ -248,6 +254,7 @@ def start_process(
     setup = setup_of(assignment, identity) | own | _shared_paths(spec, identity, options)
     # A spare one was started before its folder existed.
     setup["cwd"] = setup["cwd"] or (scratch if spare else "")
+
     process.may_become_server = setup["fork"] in (FORK_ALWAYS, FORK_IF_EXPECTED)
     process.family = identity.token
     process.user = user

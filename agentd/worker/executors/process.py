@@ -92,6 +92,7 @@ class ExecutorProcess:
             raise
         finally:
             self.permits.hand_over()
+
         self.socket = self._process.link
         self.stdout = self._process.stdout
         self.stderr = self._process.stderr
@@ -102,6 +103,7 @@ class ExecutorProcess:
         }
         self._idle_output: dict[str, MaskedStream] = {}
         self.socket.setblocking(False)
+
         self.memory = MemoryMonitor(self._process, memory)
         self.phase = Phase.STARTING
         self.since = now

@@ -207,17 +207,20 @@ def _selection(query: HeldQuery) -> list[Any]:
     if network:
         prefix = queue_prefix(network)
         where += [row.socket > prefix, row.socket < prefix_end(prefix)]
+
     if query.partition is not None:
         where.append(row.partition == query.partition)
     if query.ids is not None:
         where.append(row.call_id.in_(sorted(query.ids)))
     if query.due_before:
         where.append(row.due_at <= query.due_before)
+
     if query.is_undecided:
         decision = DecisionRow.select(SQL("1")).where(DecisionRow.call_id == row.call_id)
         where.append(~fn.EXISTS(decision))
     if query.reason in UNTIL_DECIDED:  # nobody can decide at a removed socket
         where.append(row.socket.in_(SocketRow.select(SocketRow.queue)))
+
     if query.run_id:
         later = (row.run_id == query.run_id) & SQL("run_id <> call_id")
         where.append(later | (row.call_id == query.run_id) & IS_OPEN)

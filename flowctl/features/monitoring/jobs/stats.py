@@ -58,12 +58,14 @@ class Sampler:
         """Measure everything and store what changed; return the number of stored values."""
         snapshot = self._snapshots.current()
         self._call_counter.run()
+
         moment = self._control.clock.monotonic()
         inputs = snapshot.reading, snapshot.depths
         is_complete = inputs != self._inputs or moment >= self._stale_at
         measured = _all_values(snapshot) if is_complete else _values_of_agents(snapshot.fleet)
         if is_complete:
             measured |= self._held_values(snapshot.depths)
+
         fresh = {key: value for key, value in measured.items() if self._is_news(key, value, moment)}
         samples = [
             Sample(at=now, kind=kind, object=name, metric=metric, value=value)
@@ -73,6 +75,7 @@ class Sampler:
         samples += self._cpu.samples(now, snapshot.fleet.workers) if is_complete else []
         if samples:
             self._control.store.scheduling.sample(samples)
+
         self._last |= {key: (value, moment) for key, value in fresh.items()}
         if is_complete:
             self._last = {key: self._last[key] for key in measured}

@@ -69,6 +69,7 @@ class TaskMeter:
         reading = self._cards[network].measure(control, topology)
         readers: dict[QueueName, str] = {socket.queue: socket.name for socket in topology.sockets}
         readers |= {plug.queue: plug.spec.target for plug in with_queue(topology.plugs)}
+
         traffic: dict[str, Traffic] = defaultdict(Traffic)
         for sample in self._samples.read(control, "queue", [*readers], ["traffic"], now - RECENT):
             traffic[readers[QueueName(sample.object)]].add(sample.traffic or Traffic())
@@ -76,13 +77,16 @@ class TaskMeter:
         for row in control.store.traffic.recent_failures.failed(network, now - RECENT):
             traffic[row.socket].failed = max(traffic[row.socket].failed, row.calls)
         usage = self._usage(control, topology, now)
+
         queues = _queues(topology, reading)
         waiting = Counter[str]()
         for name, queue in queues.items():
             waiting[readers[name]] += queue.waiting
+
         backlogs = {name: queue.depth or 0 for name, queue in queues.items() if queue.has_backlog}
         by_queue = _oldest_arrivals(control, backlogs)
         arrivals = group_by(by_queue, lambda queue: readers[queue])
+
         concurrency = {
             processor.name: processor.spec.concurrency for processor in topology.processors
         }
@@ -94,6 +98,7 @@ class TaskMeter:
             oldest = min([*queued, *held], default=None)
             used = usage.get(socket.queue, task_usage.UNKNOWN)
             p50, p95 = percentiles(recent.durations, (50, 95))
+
             yield TaskLoad(
                 network=network,
                 name=socket.name,
