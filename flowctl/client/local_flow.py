@@ -493,7 +493,7 @@ class LocalFlow:
             cause = self._flow.error(error.call_id)
             if cause is None:
                 with suppress(NotFound):  # the test may have deleted the record
-                    cause = self._exception_of(self._control.store.traffic.calls.get(error.call_id))
+                    cause = self._exception_of(calls.find(self._control, error.call_id))
             raise error from cause
 
     def _exception_of(self, call: Call) -> BaseException | None:

@@ -19,9 +19,9 @@ from flowctl.planning.moving.targets import Targets
 from flowctl.planning.placement import Key, Unplaced
 from flowctl.planning.shortage import MAKING_ROOM
 
-COPY_PATIENCE = 10.0
+COPY_MOVE_TIMEOUT = 10.0
 """Seconds for which production waits for the new executors of a copy that moves out of its way."""
-PATIENCE = 30.0
+ROOM_TIMEOUT = 30.0
 """Seconds for which production waits for calls and moves, although idle copies could end."""
 _RETRY_AFTER = 4.0
 """Seconds after which a search without a result is repeated, although no deployment has changed."""
@@ -73,7 +73,7 @@ class RoomMaker:
         overdue = [
             lack
             for lack in unplaced
-            if now - self._waiting_since.get((lack.network, lack.processor), now) >= PATIENCE
+            if now - self._waiting_since.get((lack.network, lack.processor), now) >= ROOM_TIMEOUT
             and lack.network not in layout.fleet.copies
         ]
         if not (overdue and layout.fleet.copies):
@@ -118,7 +118,7 @@ class RoomMaker:
         """Return whether a copy must leave its agent before its new executors are ready."""
         is_in_the_way = move.source.agent in self.plan.for_production
         is_copy = move.source.network in layout.fleet.copies
-        return is_copy and is_in_the_way and now - move.began >= COPY_PATIENCE
+        return is_copy and is_in_the_way and now - move.began >= COPY_MOVE_TIMEOUT
 
     def with_progress(self, lack: Unplaced) -> Unplaced:
         """Add to the reason for a shortage that it is about to end, if that is so."""

@@ -11,7 +11,7 @@ from flowctl.model.cluster.fleet import Resources
 from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.model.networks.reservations import Offer, Reservation
 from flowctl.model.states import Desired
-from flowctl.planning.moving.room_making import COPY_PATIENCE, PATIENCE
+from flowctl.planning.moving.room_making import COPY_MOVE_TIMEOUT, ROOM_TIMEOUT
 from flowctl.planning.placement import plan
 from flowctl.planning.shortage import MAKING_ROOM
 from tests.support.fleets import START, agent, deployment, fleet, processor
@@ -184,7 +184,7 @@ def test_production_does_not_wait_for_the_build_of_a_copy_that_moves():
     world = labelled_host_is_full(PREVIEW)
     world.start_time = 600
 
-    world.run(int(COPY_PATIENCE) + 4)
+    world.run(int(COPY_MOVE_TIMEOUT) + 4)
 
     assert world.load("score")["h1"] == 1
 
@@ -270,7 +270,7 @@ def test_an_idle_copy_ends_if_production_would_wait_for_a_long_call(network):
     )
     world.busy["long.d1"] = 100
 
-    world.run(int(PATIENCE))
+    world.run(int(ROOM_TIMEOUT))
     assert world.ready() == {"long": 1, "idle": 1}
 
     world.run(10)
