@@ -16,6 +16,7 @@ from pathlib import PurePath
 from types import FrameType
 
 from agentd.runtime.interrupts import GRACE, interrupts
+from agentd.runtime.thread_frames import innermost_frames
 from flowctl.base.clock import SystemClock
 
 _INTERVAL = 0.05
@@ -115,7 +116,7 @@ class CallAlarm:
 
 def is_at_prompt() -> bool:
     """Return whether a debugger has stopped a thread of this process."""
-    return any(map(_waits_in_debugger, sys._current_frames().values()))  # noqa: SLF001
+    return any(map(_waits_in_debugger, innermost_frames().values()))
 
 
 def _waits_in_debugger(frame: FrameType | None) -> bool:

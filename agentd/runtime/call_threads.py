@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 import threading
 import weakref
 from collections.abc import Callable
@@ -14,6 +13,7 @@ from types import FrameType
 from typing import Any
 
 from . import greenlets
+from .thread_frames import innermost_frames
 
 
 class Threads:
@@ -80,7 +80,7 @@ def frame_of(thread: int) -> FrameType | None:
     """Return the innermost frame of a thread."""
     if (greenlet := greenlets.find(thread)) is not None:
         return greenlet.gr_frame  # type: ignore[no-any-return]
-    return sys._current_frames().get(thread)  # noqa: SLF001
+    return innermost_frames().get(thread)
 
 
 def raise_in(thread: int, error: type[BaseException]) -> None:

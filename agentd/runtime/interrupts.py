@@ -9,13 +9,13 @@ from __future__ import annotations
 import _thread
 import faulthandler
 import signal
-import sys
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from time import sleep  # noqa: TID251 - bound before gevent can replace it
 from types import FrameType
 
 from .failures import frames_of_call, line_of_call, stack_of
+from .thread_frames import innermost_frames
 from .values import encode
 from .wire import BLOCKED, INTERRUPTED, Wire
 
@@ -86,7 +86,7 @@ class Interrupts:
                 wire.send(BLOCKED, encode({"place": self._line(main), "limit": self.time_limit}))
 
     def _line(self, main: int) -> str:
-        running = frames_of_call(sys._current_frames().get(main))  # noqa: SLF001
+        running = frames_of_call(innermost_frames().get(main))
         return line_of_call(running) or line_of_call(list(self.awaiting_frames())[::-1])
 
     def interrupt(self, error: BaseException, frame: FrameType | None, wire: Wire) -> None:

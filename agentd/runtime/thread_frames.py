@@ -1,0 +1,24 @@
+"""Reads where the threads of this process are."""
+
+from __future__ import annotations
+
+import gc
+import sys
+from types import FrameType
+
+_COLLECTS_IN_ALLOCATIONS = sys.version_info < (3, 12)
+
+
+def innermost_frames() -> dict[int, FrameType]:
+    """Return the innermost frame of each thread, by its identifier."""
+    # The interpreter holds the lock of its threads while it creates the frames. A collection at
+    # that moment may free a `threading.local`, which waits for the same lock (CPython gh-106883).
+    must_pause = _COLLECTS_IN_ALLOCATIONS and gc.isenabled()
+    if must_pause:
+        gc.disable()
+
+    try:
+        return sys._current_frames()  # noqa: SLF001
+    finally:
+        if must_pause:
+            gc.enable()
