@@ -1,8 +1,11 @@
-"""Makes the copy of a project appear to debuggers as the files that the user edits.
+"""Lets breakpoints in the files that the user edits stop a local run.
 
 A local run imports the project from a checkout in the cache, which has the same files as on a host.
-Debuggers match breakpoints with the file name in a code object. So a module that equals its
-original is compiled under the name of the original. `__file__` still names the copy.
+Debuggers match breakpoints with the file name in a code object. So under a debugger, a module that
+equals its original is compiled under the name of the original; `__file__` still names the copy.
+
+Other runs keep the names of the copy, because python-dotenv would otherwise find an ignored `.env`
+that no host gets. If pdb starts later, it sets its breakpoints in the copy.
 """
 
 from __future__ import annotations
@@ -10,6 +13,7 @@ from __future__ import annotations
 import os
 import pdb
 import sys
+from collections.abc import Iterable
 from contextlib import suppress
 from importlib import machinery
 from pathlib import Path
@@ -23,7 +27,7 @@ _lookup_module = pdb.Pdb.lookupmodule
 
 
 def follow(source: Source, code_folder: str) -> None:
-    """Use the original names in later imports of a project; `code_folder` is its copy of `path`."""
+    """Connect a project with its copy before the import; `code_folder` is the copy of `path`."""
     if source.kind is not SourceKind.PROJECT:
         return
 
@@ -32,26 +36,39 @@ def follow(source: Source, code_folder: str) -> None:
         checkout = checkout.parent
     _projects[checkout] = Path(source.project)
 
-    if _finder not in sys.path_hooks:
+    if _is_debugged() and _finder not in sys.path_hooks:
         sys.path_hooks.insert(0, _finder)
-        pdb.Pdb.lookupmodule = _lookup_original  # type: ignore[method-assign,assignment]
+    pdb.Pdb.lookupmodule = _lookup_compiled  # type: ignore[method-assign,assignment]
+
+
+def _is_debugged() -> bool:
+    return "pydevd" in sys.modules or isinstance(getattr(sys.gettrace(), "__self__", None), pdb.Pdb)
 
 
 def _original_of(file: str) -> str:
-    """Return the file of which this one is an exact copy, or else the file itself."""
-    copy = Path(file)
-    for checkout, project in _projects.items():
-        with suppress(ValueError, OSError):  # it is in another folder, or has no original
-            original = project / copy.relative_to(checkout)
-            if original.read_bytes() == copy.read_bytes():
-                return str(original)
+    return _counterpart(file, _projects.items())
+
+
+def _copy_of(file: str) -> str:
+    return _counterpart(file, [(project, checkout) for checkout, project in _projects.items()])
+
+
+def _counterpart(file: str, folders: Iterable[tuple[Path, Path]]) -> str:
+    """Return the file with the same lines in the second folder of a pair, or else this file."""
+    path = Path(file)
+    for folder, other_folder in folders:
+        with suppress(ValueError, OSError):  # it is in another folder, or has no counterpart
+            other = other_folder / path.relative_to(folder)
+            # By lines, because an upload from Windows has other line ends than the checkout.
+            if other.read_bytes().splitlines() == path.read_bytes().splitlines():
+                return str(other)
     return file
 
 
-def _lookup_original(debugger: pdb.Pdb, name: str) -> str | None:
-    """Resolve the file in a command such as `break shop.py:7`, which pdb finds in the checkout."""
+def _lookup_compiled(debugger: pdb.Pdb, name: str) -> str | None:
+    """Resolve the file in a command such as `break shop.py:7` to the name that its code has."""
     file = _lookup_module(debugger, name)
-    return file and _original_of(file)
+    return file and (_original_of(file) if _finder in sys.path_hooks else _copy_of(file))
 
 
 class _Loader(machinery.SourceFileLoader):

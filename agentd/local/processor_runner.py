@@ -374,8 +374,7 @@ def _runner(
         private = (*context.sources, str(scratch_of(identity)))
         context.sources = () if is_imported(spec.source) else private
 
-    # Without a debugger, a trial stays exact: python-dotenv finds files by the same names.
-    if context and identity.paths and (not run_request.capture or "pydevd" in sys.modules):
+    if context and identity.paths:
         original_files.follow(spec.source, identity.paths[0])
 
     switcher.show(context)

@@ -120,15 +120,30 @@ def debug(shop: Path, command: str, *typed: str) -> subprocess.CompletedProcess[
     )
 
 
-def test_pdb_stops_in_a_file_of_the_project_by_its_path_or_name(shop: Path) -> None:
-    line = line_of("RETURN")
-    typed = [f"b {shop}:{line}", f"b shop.py:{line}", "c", "p cents + 1", "c"]
+@pytest.mark.parametrize("is_absolute", [True, False])
+def test_pdb_stops_in_a_file_of_the_project(shop: Path, is_absolute: bool) -> None:
+    typed = [f"b {shop if is_absolute else shop.name}:{line_of('RETURN')}", "c", "p cents + 1", "c"]
 
     ended = debug(shop, "flowctl run shop:app --local -i inspect=3", *typed)
 
-    assert f"Breakpoint 2 at {shop}:{line}" in ended.stdout
-    assert "3334" in ended.stdout
+    assert ended.stdout.count("3334") == 1
     assert ended.returncode == 0
+
+
+def test_local_run_finds_no_ignored_file_by_the_name_of_its_code(shop: Path) -> None:
+    """python-dotenv searches for `.env` in this way."""
+    shop.with_name(".gitignore").write_text(".env\n")
+    shop.with_name(".env").write_text("MODE=live\n")
+    with shop.open("a") as file:
+        file.write(
+            "\n@app.task\ndef look(n: int) -> str:\n    import pathlib, sys\n"
+            "    code = pathlib.Path(sys._getframe().f_code.co_filename)\n"
+            "    return f'has .env: {code.with_name(\".env\").exists()}'\n"
+        )
+
+    ended = debug(shop, "flowctl run shop:app --local -i look=1")
+
+    assert "has .env: False" in ended.stdout
 
 
 def test_try_says_that_it_skips_a_breakpoint(shop: Path) -> None:
