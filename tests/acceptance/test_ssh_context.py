@@ -440,6 +440,7 @@ def test_a_silent_connection_ends_both_sides_of_the_cockpit(runner: Runner) -> N
 
         with silent_network(runner):
             answer("was lost", "")
+            answer("\x1b[?25h\x1b[?1049l", "")
             assert process.wait(TIMEOUT) == exit_codes.UNREACHABLE
             until(lambda: all(map(has_ended, on_host)), "the cockpit ends")
 

@@ -22,6 +22,7 @@ from flowctl.base import exit_codes
 from flowctl.base.config.installed_cluster import CURRENT
 from flowctl.base.config.ssh_addresses import login_and_program
 from flowctl.base.system import ssh_calls, time_zones
+from flowctl.cli.frame.output import emit_styled
 from flowctl.cli.frame.session import Session
 from flowctl.cli.frame.streams import mute
 from flowctl.cli.ssh.link import HAS_HEARTBEATS, SILENCE, Kind, Link, Request
@@ -29,6 +30,11 @@ from flowctl.errors import FlowError, Misconfigured, OutcomeUnknown, Refused, Un
 from flowctl.features.hosts.rules.host_install import ROOT_PATH, USER_PATH
 from flowctl.features.hosts.services import ssh
 
+_RESTORE_TERMINAL = (
+    "\x1b[?1000l\x1b[?1003l\x1b[?1015l\x1b[?1006l"  # no reports of the mouse
+    "\x1b[?1004l\x1b[?2004l\x1b[<u"  # none of focus, pasted text or extended keys
+    "\x1b[?7h\x1b[?25h\x1b[?1049l"  # wrapped lines, a cursor, and the main screen
+)
 _PLACES = (
     "flowctl",
     "~/.local/bin/flowctl",
@@ -114,7 +120,12 @@ def run_on_terminal(session: Session, words: Sequence[str]) -> int:
             link.listen({}, silence)
 
         command = ["sh", "-c", _START_ON_TERMINAL, "sh", program, encoded.hex()]
-        return ssh.run_on_terminal(login, command, lambda: link.is_lost)
+        try:
+            return ssh.run_on_terminal(login, command, lambda: link.is_lost)
+        except Unavailable:
+            emit_styled(_RESTORE_TERMINAL)  # the command on the host no longer can
+            sys.stdout.flush()
+            raise
 
 
 def _await_end(link: Link) -> tuple[Kind, bytes]:
