@@ -22,6 +22,11 @@ if sys.platform == "win32":
 
     ALARM = 14
     """The number that the handler of an `alarm` gets."""
+    USER_SIGNAL = 0
+    """None that one thread could send to another."""
+
+    def signal_thread(thread: int) -> None:
+        """Do nothing: there is no `USER_SIGNAL`."""
 
     def has_timer() -> bool:
         """Return False: there is no interval timer."""
@@ -80,6 +85,11 @@ else:
     from signal import ITIMER_REAL, getitimer, setitimer
 
     ALARM = int(signal.SIGALRM)
+    USER_SIGNAL = int(signal.SIGUSR1)
+
+    def signal_thread(thread: int) -> None:
+        """Send `USER_SIGNAL` to a thread."""
+        signal.pthread_kill(thread, USER_SIGNAL)
 
     def has_timer() -> bool:
         """Return whether the interval timer runs."""

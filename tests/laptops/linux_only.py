@@ -36,7 +36,6 @@ IN_PARTS = (
     "agentd/host/user_builds.py",
     "agentd/machine/exit_reasons.py",
     "agentd/runtime/call_programs.py",
-    "agentd/runtime/celery_tasks/task_run.py",
     "agentd/runtime/console.py",
     "agentd/runtime/container.py",
     "agentd/runtime/event_loop.py",

@@ -59,6 +59,31 @@ def test_timeout(local_flow):
     with pytest.raises(CallFailed, match="(?i)timeout|timed out"):
         hang.call()
 """
+CELERY_TASKS = """
+from celery import Celery
+
+app = Celery("jobs")
+
+@app.task(name="double", soft_time_limit=60)
+def double(n):
+    return 2 * n
+"""
+CELERY_RECIPE = """
+network: jobs
+processors:
+  tasks:
+    source: {project: ., celery: jobs}
+"""
+PATH_TASK = """
+from pathlib import Path
+from flowctl import App
+
+app = App("files")
+
+@app.task
+def name(file: str) -> Path:
+    return Path("in") / file
+"""
 IMPORT_ALL = """
 import importlib, pathlib, sys, flowctl
 
@@ -139,6 +164,18 @@ def test_local_runs_return_results_and_output(project: Laptop) -> None:
     assert "pricing 茶" in project.flowctl("try", "shop.tasks:app", "-i", 'total="茶"')
 
 
+def test_celery_tasks_run_locally(laptop: Laptop) -> None:
+    write(laptop.folder, {"jobs.py": CELERY_TASKS, "flow.yaml": CELERY_RECIPE})
+
+    assert laptop.flowctl("run", "flow.yaml", "--local", "-i", "double=21") == "42\n"
+
+
+def test_a_path_is_sent_with_slashes(laptop: Laptop) -> None:
+    write(laptop.folder, {"files.py": PATH_TASK})
+
+    assert "in/a.csv" in laptop.flowctl("run", "files:app", "--local", "-i", 'name="a.csv"')
+
+
 def test_a_project_is_applied_to_a_cluster_and_called(project: Laptop, cluster: Cluster) -> None:
     servers = {name: cluster.env[name] for name in ("FLOWCTL_STATE", "FLOWCTL_BROKER")}
     remote = replace(project, env=project.env | servers)
@@ -153,7 +190,8 @@ def test_a_project_is_applied_to_a_cluster_and_called(project: Laptop, cluster: 
 
 
 def test_commands_that_start_daemons_name_the_ways_that_work(project: Laptop) -> None:
-    for command in (["up"], ["demo"], ["dev"], ["run", "shop.tasks:app", "-i", 'total="cup"']):
+    run = ["run", "shop.tasks:app", "-i", 'total="cup"']
+    for command in (["up"], ["demo"], ["dev"], run, ["apply", "shop.tasks:app", "-y"]):
         message = project.flowctl(*command, code=exit_codes.CONFLICT)
 
         assert f"only on Linux, not on {project.name}" in message
@@ -173,6 +211,16 @@ def test_an_upload_has_the_paths_of_linux(laptop: Laptop) -> None:
     snapshot, _ = json.loads(laptop.python("-c", UPLOAD))
 
     assert snapshot == read_project(str(laptop.folder), ["docs/*.md"]).snapshot
+
+
+def test_patterns_of_ignored_files_match_in_any_case(laptop: Laptop) -> None:
+    write(laptop.folder, {".gitignore": "private/\n", "tasks.py": ""})
+    without_key = read_project(str(laptop.folder), []).snapshot
+    write(laptop.folder, {"Private/key": "text"})
+
+    snapshot, _ = json.loads(laptop.python("-c", UPLOAD))
+
+    assert snapshot == without_key
 
 
 def test_git_restores_modes_links_and_line_ends(laptop: Laptop, tmp_path: Path) -> None:
@@ -206,15 +254,17 @@ def test_git_restores_modes_links_and_line_ends(laptop: Laptop, tmp_path: Path) 
 
 
 def test_git_shows_what_an_upload_has_lost(laptop: Laptop) -> None:
-    write(laptop.folder, {"Util.py": "", "other.py": "", "new.sh": "#!/bin/sh\n"})
+    write(laptop.folder, {"Util.py": "", "lib/a.py": "", "other.py": "", "new.sh": "#!/bin/sh\n"})
     git("init", folder=laptop.folder)
-    git("add", "Util.py", "other.py", folder=laptop.folder)
+    git("add", "Util.py", "lib", "other.py", folder=laptop.folder)
     empty = "e69de29bb2d1d6434b8b29ae775ad8c2e48c5391"
     git("update-index", "--add", "--cacheinfo", f"100644,{empty},util.py", folder=laptop.folder)
 
+    git("update-index", "--add", "--cacheinfo", f"100644,{empty},Lib/b.py", folder=laptop.folder)
+
     _, warnings = json.loads(laptop.python("-c", UPLOAD))
 
-    assert "differ only in case: Util.py = util.py;" in warnings[0]
+    assert "differ only in case: Lib = lib, Util.py = util.py;" in warnings[0]
     assert ["cannot execute new.sh," in warning for warning in warnings[1:]] == [True] * (
         laptop.name == "Windows"
     )

@@ -66,7 +66,7 @@ class CeleryApplication(Application):
         self.frame_cap = int(setup.get("frame_cap") or 0)
         self.may_exit = bool(setup.get("is_executor"))
         """Whether a hard time limit may end the process; not in a local run."""
-        self.has_signal = not is_shared and threading.current_thread() is threading.main_thread()
+        self.has_signal = not is_shared and _can_handle_soft_limit()
         """Whether `SOFT_LIMIT` is handled."""
         self._pid = os.getpid()
 
@@ -261,3 +261,7 @@ class CeleryTask(Task):
         """Run a call."""
         value = as_arguments(read_input(call, body), call, self._names)
         return self._application.run(value, call, body)
+
+
+def _can_handle_soft_limit() -> bool:
+    return bool(SOFT_LIMIT) and threading.current_thread() is threading.main_thread()

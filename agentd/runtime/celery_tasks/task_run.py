@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import faulthandler
 import os
-import signal
 import sys
 import threading
 from collections.abc import Callable
@@ -34,6 +33,7 @@ from ..failures import TRACEBACK, excerpt, explain, failure_of, stack_of
 from ..interrupts import GRACE, CallCancelled, interrupts
 from ..outcome_frames import send_outcome
 from ..running_call import own_call
+from ..system import USER_SIGNAL, signal_thread
 from ..values import Fault, Outcome, encode
 from ..wire import INTERRUPTED
 from .alarms import alarms, in_real_thread
@@ -42,7 +42,7 @@ from .outbox import Outbox
 from .results import outcome_of, report_loss
 from .task_requests import logging_errors
 
-SOFT_LIMIT = signal.SIGUSR1
+SOFT_LIMIT = USER_SIGNAL
 """As in Celery's pool; a signal also ends a system call."""
 _MAIN_THREAD = threading.main_thread().ident or 0
 """Read before gevent can replace it with the identifier of a greenlet."""
@@ -222,7 +222,7 @@ class TaskRun:
     def _signal(self, kind: type[BaseException]) -> None:
         if self._thread:
             self.error = kind()
-            signal.pthread_kill(_MAIN_THREAD, SOFT_LIMIT)
+            signal_thread(_MAIN_THREAD)
 
     def _interrupt(self, kind: type[BaseException]) -> None:
         """In the thread of an alarm: raise an exception in the task."""

@@ -92,13 +92,16 @@ def read_at(descriptor: int, size: int, offset: int) -> bytes:
     return content
 
 
-def link_if_allowed(link: Path, target: Path) -> None:
-    """Create a symbolic link, unless the user lacks the privilege that Windows requires for it."""
+def link_if_allowed(link: Path, target: Path | str) -> bool:
+    """Create a symbolic link; return False if the user lacks the privilege for it on Windows."""
     try:
         link.symlink_to(target)
     except OSError as error:
         if getattr(error, "winerror", 0) != _PRIVILEGE_NOT_HELD:
             raise
+        return False
+
+    return True
 
 
 def write_pointer(file: Path, target: Path) -> None:
@@ -146,7 +149,8 @@ def write_project_file(path: Path, kind: str, content: bytes) -> None:
     Its folder must have no readers yet.
     """
     if kind == "link":
-        path.symlink_to(os.fsdecode(content.replace(b"\0", b"")))
+        if not link_if_allowed(path, os.fsdecode(content.replace(b"\0", b""))):
+            path.write_bytes(content)  # as in a checkout of git there
     else:
         path.touch(0o777 if kind == "executable" else 0o666, exist_ok=False)
         path.write_bytes(content)

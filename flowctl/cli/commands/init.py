@@ -10,6 +10,7 @@ from typing import Annotated
 
 import typer
 
+from flowctl.base.system import platforms
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, print_message
 from flowctl.cli.frame.session import session_of
@@ -47,7 +48,8 @@ def init(
     if not find_spec("pytest"):
         steps["pip install pytest"] = ""
     steps[f"python -m pytest{source}"] = "run the tests"
-    steps["flowctl dev"] = "run the tasks, and apply each saved change"
+    if platforms.HAS_DAEMONS:
+        steps["flowctl dev"] = "run the tasks, and apply each saved change"
 
     width = max(map(len, steps))
     lines = [f"  {step:<{width}}  # {why}" if why else f"  {step}" for step, why in steps.items()]

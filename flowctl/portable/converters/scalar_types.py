@@ -187,7 +187,9 @@ def _path(cls: type) -> Converter:
                 f"the annotation {cls.__name__} would send only the name of this FileCopy; "
                 "annotate it as FileCopy, or send Path(path)"
             )
-        return str(path)
+
+        # Tasks run on Linux, where a backslash is part of a name.
+        return path.as_posix() if isinstance(path, Path) else str(path)
 
     return _text(cls, write, cls, "a path", {}, accepts=PurePath, reads=(type(Path()), FileCopy))
 

@@ -16,6 +16,7 @@ _CAUSES = (
         "the quote {}",
         'JSON quotes with " only',
     ),
+    ("@", "an @", "to send the content of a file, write: - < FILE"),
     (r"//|/\*|#", "a comment", "JSON has no comments: remove it"),
     (r"(True|False|None|undefined|nil)\b", "the word {}", "write true, false or null"),
     ("[^\\S \t\r\n]|[\u200b\u2060\ufeff]", "a non-standard space", "type a space"),

@@ -14,6 +14,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from flowctl.base.clock import within
+from flowctl.base.system import platforms
 from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import Conflict, Denied, Refused
 from flowctl.model.addresses import has_network, network_in
@@ -153,6 +154,9 @@ def carry_out(
     `plan_again` replaces the plan of a commit if another change has come first. So the order of two
     commits decides between their jobs, and not that of their transactions.
     """
+    if control.settings.broker.startswith("embedded:"):
+        platforms.require_daemons()  # no other machine could run the networks
+
     is_changed = False
     begun = list[Rollout]()
     awaited = list[tuple[Plan, int]]()

@@ -135,7 +135,7 @@ def _layers(location: RecipeLocation, stdin: bytes) -> list[Layer]:
     location = str(location)
     module = location.removesuffix(".py")
     if Path(f"{module}.py").is_file() and (module != location or not Path(location).exists()):
-        remedy = f"add the name of its App, as in {module.replace('/', '.')}:app"
+        remedy = f"add the name of its App, as in {'.'.join(Path(module).parts)}:app"
         raise InvalidInput(f"{location} is a Python module", remedy=remedy)
     if re.fullmatch(r"[\w./]+:\w+", location) and not Path(location).exists():
         return [_imported_layer(location)]
@@ -248,7 +248,9 @@ def _imported_layer(location: str) -> Layer:
 
     if any(kind.__module__ == "celery.app.base" for kind in type(declared).__mro__):
         raise InvalidInput(
-            f"{location} is a Celery application", remedy=f"write --celery {location}"
+            f"{location} is a Celery application",
+            remedy=f"write --celery {location}; `run` and `try` need a recipe with "
+            f'`source: {{project: ., celery: "{location}"}}`',
         )
 
     apps = [key for key, value in vars(module).items() if isinstance(value, App)]

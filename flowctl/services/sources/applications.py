@@ -117,8 +117,10 @@ class Discovery:
         keys = _in_place(spec, report, hosts) if is_in_place else self._for_copy(spec, report, copy)
 
         looked_up = {*report.variables, *variable_scan.mentioned_variables(str(root), uploaded)}
+        shell_names += shell_variables.other_spellings(looked_up, shell_names)
+
         if not (spec.env_file or self._is_private):
-            self.unset |= looked_up - import_environ.keys()
+            self.unset |= looked_up - {*import_environ, *shell_names}
 
         if is_in_place and hosts and hosts.is_like_shell:
             keys["env"] = shell_variables.of_session(os.environ, report.interpreter) | keys["env"]
@@ -127,7 +129,7 @@ class Discovery:
             names_for_tasks = self._used_shell_variables(spec, shell_names, looked_up)
 
         if self.warns and not is_in_place:
-            task_environ = {name: import_environ[name] for name in names_for_tasks} | recipe_values
+            task_environ = {name: os.environ[name] for name in names_for_tasks} | recipe_values
             self.warnings += _try_copy(
                 spec, HomeImport(report, import_environ), copy, shell_names, task_environ
             )

@@ -9,9 +9,10 @@ from __future__ import annotations
 import os
 import posixpath
 import re
+import shutil
 from collections import defaultdict
-from collections.abc import Iterator
-from pathlib import Path
+from collections.abc import Collection, Iterator
+from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 from flowctl.base.system import file_names
@@ -36,7 +37,14 @@ class GitIndex:
     """The tracked files of a project; none outside of a repository, and none are read on Linux."""
 
     def __init__(self, root: Path) -> None:
-        self._tracked = dict(_read(root)) if file_names.IGNORES_CASE else {}
+        has_repository = any(os.path.lexists(folder / ".git") for folder in (root, *root.parents))
+        is_needed = has_repository and file_names.IGNORES_CASE
+        self._lacks_git = is_needed and not shutil.which("git")
+
+        entries = list(_read(root)) if is_needed else []
+        self._paths = [path for path, _ in entries]
+        # By key, because the folder may spell a name differently than the index.
+        self._tracked = {file_names.key(path): tracked for path, tracked in entries}
 
     def restore(self, files: Files) -> Files:
         """Return the files as a checkout on Linux has them, without links that lead outside."""
@@ -47,7 +55,7 @@ class GitIndex:
         return {path: file for path, file in restored.items() if file}
 
     def _restore(self, path: str, kind: FileKind, content: bytes) -> tuple[FileKind, bytes] | None:
-        tracked = self._tracked.get(path, _Tracked("", has_added_returns=False))
+        tracked = self._tracked.get(file_names.key(path), _Tracked("", has_added_returns=False))
         if kind == "link":
             return kind, content
 
@@ -64,22 +72,30 @@ class GitIndex:
 
     def warnings(self, files: Files) -> Iterator[str]:
         """Yield a warning for each kind of difference that remains."""
+        if self._lacks_git and not file_names.HAS_MODES:
+            yield (
+                "git is not on PATH, so the upload has no executable files or links, and keeps "
+                "CRLF line ends; install git"
+            )
+
         spellings = defaultdict(list)
-        for path in self._tracked:
+        for path in sorted(_with_folders(self._paths)):
             spellings[file_names.key(path)].append(path)
 
-        uploaded = {*map(file_names.key, files)}
+        uploaded = {*map(file_names.key, _with_folders(files))}
         twins = [paths for key, paths in spellings.items() if paths[1:] and key in uploaded]
         if twins:
             yield (
-                "this machine has only one file for names that differ only in case: "
+                "this machine has only one file or folder for names that differ only in case: "
                 f"{first_of([' = '.join(paths) for paths in twins])}; rename them"
             )
 
         scripts = [
             path
             for path, (_, content) in sorted(files.items())
-            if content.startswith(b"#!") and not path.endswith(".py") and path not in self._tracked
+            if content.startswith(b"#!")
+            and not path.endswith(".py")
+            and file_names.key(path) not in self._tracked
         ]
         if scripts and not file_names.HAS_MODES:
             yield (
@@ -88,10 +104,11 @@ class GitIndex:
             )
 
 
-def _read(root: Path) -> Iterator[tuple[str, _Tracked]]:
-    if not any(os.path.lexists(folder / ".git") for folder in (root, *root.parents)):
-        return
+def _with_folders(paths: Collection[str]) -> set[str]:
+    return {*paths, *(str(folder) for path in paths for folder in PurePosixPath(path).parents)}
 
+
+def _read(root: Path) -> Iterator[tuple[str, _Tracked]]:
     options = ("--stage", "--eol")
     # Old releases of git refuse the first form.
     lines = list_files(root, *options, "--recurse-submodules") or list_files(root, *options)

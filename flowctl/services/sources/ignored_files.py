@@ -24,6 +24,8 @@ from flowctl.services.sources.git_code import git_environment
 _TIMEOUT = 60.0
 _END = "\0"
 """Ends patterns and paths, so that a pattern does not match what is inside of a matching folder."""
+_CASE = re.IGNORECASE if file_names.IGNORES_CASE else re.NOFLAG
+"""Git sets `core.ignoreCase` on such a file system."""
 _CLASSES = {
     "alnum": "a-zA-Z0-9",
     "alpha": "a-zA-Z",
@@ -100,7 +102,8 @@ def rules_of(folder: Path, lines: Iterable[str]) -> Iterator[Rule]:
             for compiled in GitIgnoreSpec.from_lines([bare + _END]).patterns:
                 if bare and compiled.regex:
                     prefix = os.path.join(folder, "")  # noqa: PTH118
-                    yield Rule(prefix, compiled.regex, not compiled.include, text.endswith("/"))
+                    pattern = re.compile(compiled.regex.pattern, _CASE)
+                    yield Rule(prefix, pattern, not compiled.include, text.endswith("/"))
 
 
 def list_files(folder: Path, *options: str) -> list[str] | None:

@@ -25,6 +25,13 @@ _OF_SESSION = re.compile(
     r"|SSH_(?:AUTH_SOCK|AGENT_PID|ASKPASS.*|CLIENT|CONNECTION|TTY)|GPG_(?:TTY|AGENT_INFO)"
     r"|GIT_(?:DIR|WORK_TREE|INDEX_FILE|ASKPASS|EDITOR|CONFIG.*)|COVERAGE_PROCESS_START"
     r"|(?:PYTHON(?!_)|TMUX|VIRTUAL_ENV|VSCODE).*"
+    # Of macOS.
+    r"|(?:XPC|HOMEBREW|DYLD)_.*|COMMAND_MODE|SECURITYSESSIONID|LaunchInstanceID|OSLogRateLimit"
+    # Of Windows.
+    r"|(?:LOCAL)?APPDATA|(?:ALLUSERS|USER)PROFILE|(?:COMMON)?PROGRAM(?:FILES|W6432|DATA)"
+    r"|SYSTEM(?:ROOT|DRIVE)|WINDIR|HOME(?:DRIVE|PATH|SHARE)|COMSPEC|PATHEXT|PSMODULEPATH|PROMPT"
+    r"|PROCESSOR_(?:ARCHITE\w+|IDENTIFIER|LEVEL|REVISION)|NUMBER_OF_PROCESSORS|OS|PUBLIC"
+    r"|COMPUTERNAME|USER(?:DNS)?DOMAIN\w*|LOGONSERVER|SESSIONNAME|DRIVERDATA|ONEDRIVE\w*"
 )
 """Variables that describe a machine, a terminal or a tool, and so must not reach other hosts."""
 _OF_TERMINALS = re.compile(
@@ -54,9 +61,20 @@ def own(environ: Mapping[str, str]) -> list[str]:
     >>> of_git = {"GIT_BRANCH": "b", "GIT_DIR": "/c"}
     >>> own({"SSH_HOST": "a", **of_git, "LESSON_BUCKET": "d", "LESS": "-R"})
     ['GIT_BRANCH', 'LESSON_BUCKET', 'SSH_HOST']
+    >>> own({"APPDATA": "", "PROCESSOR_LEVEL": "6", "PROCESSOR_URL": "", "XPC_FLAGS": "0"})
+    ['PROCESSOR_URL']
     """
     names = (name for name in environ if name.isascii() and name.isidentifier())
     return sorted(name for name in names if not _OF_SESSION.fullmatch(name))
+
+
+def other_spellings(looked_up: Iterable[str], names: Collection[str]) -> list[str]:
+    """Return the other spellings by which an application finds these variables.
+
+    On Windows, Python finds a variable in any case and lists it in upper case. A host does not.
+    """
+    others = (name for name in looked_up if name not in names and name.upper() in names)
+    return sorted(name for name in others if name in os.environ and name not in [*os.environ])
 
 
 def of_session(environ: Mapping[str, str], interpreter: str) -> dict[str, str]:
