@@ -220,6 +220,10 @@ class Cockpit(App[None], inherit_bindings=False):
         """The keys of all actions."""
         return self.user_config.keymap
 
+    def key_label(self, name: str) -> str:
+        """Return the key of the action with this ID, as hints show it."""
+        return self.keymap.key_label(self.registry[name])
+
     def reload(self) -> None:
         """Read keys, columns and plugins again.
 

@@ -25,106 +25,52 @@ from flowctl.tui.commands.navigation import LIMITED, Navigation
 from flowctl.tui.commands.operations import CHANGES
 from flowctl.tui.commands.split_view import SplitView
 from flowctl.tui.core import dashboard
-from flowctl.tui.core.actions import Action, Group, Registry, on
+from flowctl.tui.core.actions import Action, Binder, Group, Registry, on
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.textview import SearchableView
-from flowctl.tui.core.view import View, moves, opens, switch
+from flowctl.tui.core.view import View, look, moves, opens, switch
 from flowctl.tui.core.view_tabs import ViewTab
 from flowctl.tui.main_screen import MainScreen
 from flowctl.tui.views import VIEW_TABS, schedules, versions
 
+_commands = Binder(CommandLine, Group.GLOBAL)
+_navigation = Binder(Navigation, Group.GLOBAL)
+_split = Binder(SplitView, Group.GLOBAL)
+_view = Binder(View, Group.GLOBAL)
+
 EVERYWHERE = (
-    Action(
-        "prompt.command",
-        (":",),
-        "enter a command",
-        Group.GLOBAL,
-        handler=on(CommandLine, lambda commands: commands.do_prompt()),
+    _commands("prompt.command", ":", "enter a command", lambda part: part.do_prompt()),
+    _commands(
+        "prompt.palette", "; ctrl+p", "search all actions and views", lambda part: part.do_palette()
     ),
-    Action(
-        "prompt.palette",
-        (";", "ctrl+p"),
-        "search all actions and views",
-        Group.GLOBAL,
-        handler=on(CommandLine, lambda commands: commands.do_palette()),
-    ),
-    Action(
-        "actions",
-        (),
-        "list the actions of the selected object",
-        Group.GLOBAL,
-        handler=on(CommandLine, lambda commands: commands.do_actions()),
+    _commands(
+        "actions", "", "list the actions of the selected object", lambda part: part.do_actions()
     ),
     Action(
         "prompt.filter",
         ("/",),
         "filter the list or search the text",
         Group.FILTER,
-        handler=on(Navigation, lambda navigation: navigation.do_search()),
+        handler=on(Navigation, lambda part: part.do_search()),
     ),
-    Action(
-        "help",
-        ("?", "f1"),
-        "show the keys of this view",
-        Group.GLOBAL,
-        handler=on(Navigation, lambda navigation: navigation.do_help()),
+    _navigation("help", "? f1", "show the keys of this view", lambda part: part.do_help()),
+    _navigation(
+        "back", "escape", "cancel or clear; otherwise go back", lambda part: part.do_escape()
     ),
-    Action(
-        "back",
-        ("escape",),
-        "cancel or clear; otherwise go back",
-        Group.GLOBAL,
-        handler=on(Navigation, lambda navigation: navigation.do_escape()),
+    _navigation(
+        "quit", "q", "leave the view; in the first view, quit", lambda part: part.do_quit()
     ),
-    Action(
-        "quit",
-        ("q",),
-        "leave the view; in the first view, quit",
-        Group.GLOBAL,
-        handler=on(Navigation, lambda navigation: navigation.do_quit()),
-    ),
-    Action(
-        "view.back",
-        ("[",),
-        "previous view in the history",
-        Group.GLOBAL,
-        handler=on(Navigation, lambda navigation: navigation.do_history(-1)),
-    ),
-    Action(
-        "view.forward",
-        ("]",),
-        "next view in the history",
-        Group.GLOBAL,
-        handler=on(Navigation, lambda navigation: navigation.do_history(1)),
-    ),
-    Action(
-        "view.last",
-        ("`",),
-        "switch between the last two views",
-        Group.GLOBAL,
-        handler=on(Navigation, lambda navigation: navigation.do_last()),
-    ),
-    Action(
-        "context",
-        ("@",),
-        "choose the cluster and the network",
-        Group.GLOBAL,
-        handler=on(CommandLine, lambda commands: commands.do_context()),
-    ),
-    Action(
+    _navigation("view.back", "[", "previous view in the history", lambda part: part.do_history(-1)),
+    _navigation("view.forward", "]", "next view in the history", lambda part: part.do_history(1)),
+    _navigation("view.last", "`", "switch between the last two views", lambda part: part.do_last()),
+    _commands("context", "@", "choose the cluster and the network", lambda part: part.do_context()),
+    _navigation(
         "copy.command",
-        ("Y",),
+        "Y",
         "copy the equivalent flowctl command",
-        Group.GLOBAL,
-        handler=on(Navigation, lambda navigation: navigation.do_copy_command()),
+        lambda part: part.do_copy_command(),
     ),
-    Action(
-        "export",
-        (),
-        "export the view to a file",
-        Group.GLOBAL,
-        handler=on(CommandLine, lambda commands: commands.do_export()),
-    ),
+    _commands("export", "", "export the view to a file", lambda part: part.do_export()),
     Action(
         "full",
         ("f",),
@@ -132,70 +78,40 @@ EVERYWHERE = (
         Group.GLOBAL,
         handler=on(MainScreen, lambda screen: screen.do_full()),
     ),
-    Action(
+    _split(
         "beside",
-        ("|",),
+        "|",
         "split view: details, logs or charts of the selection",
-        Group.GLOBAL,
-        handler=on(SplitView, lambda split: split.do_beside()),
+        lambda split: split.do_beside(),
     ),
-    Action(
-        "beside.close",
-        ("\\",),
-        "close the split view",
-        Group.GLOBAL,
-        handler=on(SplitView, lambda split: split.do_close_beside()),
+    _split("beside.close", "\\", "close the split view", lambda split: split.do_close_beside()),
+    _split(
+        "beside.down", ".", "scroll the split view down", lambda split: split.do_scroll_beside(0.5)
     ),
-    Action(
-        "beside.down",
-        (".",),
-        "scroll the split view down",
-        Group.GLOBAL,
-        handler=on(SplitView, lambda split: split.do_scroll_beside(0.5)),
+    _split(
+        "beside.up", ",", "scroll the split view up", lambda split: split.do_scroll_beside(-0.5)
     ),
-    Action(
-        "beside.up",
-        (",",),
-        "scroll the split view up",
-        Group.GLOBAL,
-        handler=on(SplitView, lambda split: split.do_scroll_beside(-0.5)),
-    ),
-    Action(
-        "refresh",
-        ("r", "ctrl+r"),
-        "refresh now",
-        Group.GLOBAL,
-        handler=on(View, lambda view: view.do_refresh()),
-    ),
-    Action(
+    _view("refresh", "r ctrl+r", "refresh now", lambda view: view.do_refresh()),
+    _navigation(
         "messages",
-        ("H",),
+        "H",
         "past messages with their times and commands",
-        Group.GLOBAL,
-        handler=on(Navigation, lambda navigation: navigation.do_messages()),
+        lambda part: part.do_messages(),
     ),
     Action(
         "menu",
         ("0",),
         "menu: views, recipes, dead letters, themes, help",
         Group.VIEWS,
-        handler=on(CommandLine, lambda commands: commands.do_menu()),
+        handler=on(CommandLine, lambda part: part.do_menu()),
     ),
-    Action(
-        "undo",
-        ("z",),
-        "undo the last change",
-        Group.GLOBAL,
-        handler=on(View, lambda view: view.do_undo()),
-    ),
-    Action(
-        "redo",
-        ("Z",),
-        "redo the last undone change",
-        Group.GLOBAL,
-        handler=on(View, lambda view: view.do_redo()),
-    ),
+    _view("undo", "z", "undo the last change", lambda view: view.do_undo()),
+    _view("redo", "Z", "redo the last undone change", lambda view: view.do_redo()),
 )
+
+_filter = Binder(ListView, Group.FILTER, "list")
+_move = Binder(ListView, Group.MOVE, "list")
+_mark = Binder(ListView, Group.MARK, "list")
 
 LISTS = (
     *moves("list", Group.MOVE, "first row", "last row"),
@@ -217,62 +133,13 @@ LISTS = (
         handler=on(View, lambda view: view.do_next_view_tab(-1)),
         switches_view=True,
     ),
-    Action(
-        "list.sort-next",
-        (">",),
-        "sort by the next column",
-        Group.FILTER,
-        "list",
-        handler=on(ListView, lambda view: view.do_sort(1)),
-    ),
-    Action(
-        "list.sort-last",
-        ("<",),
-        "sort by the previous column",
-        Group.FILTER,
-        "list",
-        handler=on(ListView, lambda view: view.do_sort(-1)),
-    ),
-    Action(
-        "list.reverse",
-        ("o",),
-        "reverse the order",
-        Group.FILTER,
-        "list",
-        handler=on(ListView, lambda view: view.do_reverse()),
-    ),
-    Action(
-        "list.wide",
-        ("w",),
-        "show all columns",
-        Group.FILTER,
-        "list",
-        handler=on(ListView, lambda view: view.do_wide()),
-    ),
-    Action(
-        "list.faults",
-        ("F",),
-        "show only objects with problems",
-        Group.FILTER,
-        "list",
-        handler=on(ListView, lambda view: view.do_faults()),
-    ),
-    Action(
-        "list.next-fault",
-        ("n",),
-        "next problem",
-        Group.MOVE,
-        "list",
-        handler=on(ListView, lambda view: view.do_fault(1)),
-    ),
-    Action(
-        "list.last-fault",
-        ("N",),
-        "previous problem",
-        Group.MOVE,
-        "list",
-        handler=on(ListView, lambda view: view.do_fault(-1)),
-    ),
+    _filter("list.sort-next", ">", "sort by the next column", lambda view: view.do_sort(1)),
+    _filter("list.sort-last", "<", "sort by the previous column", lambda view: view.do_sort(-1)),
+    _filter("list.reverse", "o", "reverse the order", lambda view: view.do_reverse()),
+    _filter("list.wide", "w", "show all columns", lambda view: view.do_wide()),
+    _filter("list.faults", "F", "show only objects with problems", lambda view: view.do_faults()),
+    _move("list.next-fault", "n", "next problem", lambda view: view.do_fault(1)),
+    _move("list.last-fault", "N", "previous problem", lambda view: view.do_fault(-1)),
     Action(
         "list.limit",
         ("b",),
@@ -282,38 +149,15 @@ LISTS = (
         LIMITED,
         handler=on(Navigation, show_bottleneck),
     ),
-    Action(
-        "mark.one",
-        ("space",),
-        "mark the row and move down",
-        Group.MARK,
-        "list",
-        handler=on(ListView, lambda view: view.do_mark()),
-    ),
-    Action(
+    _mark("mark.one", "space", "mark the row and move down", lambda view: view.do_mark()),
+    _mark(
         "mark.range",
-        ("V",),
+        "V",
         "mark all rows from the last mark to here",
-        Group.MARK,
-        "list",
-        handler=on(ListView, lambda view: view.do_mark_range()),
+        lambda view: view.do_mark_range(),
     ),
-    Action(
-        "mark.all",
-        ("*",),
-        "mark all rows that match the filter",
-        Group.MARK,
-        "list",
-        handler=on(ListView, lambda view: view.do_mark_all()),
-    ),
-    Action(
-        "mark.none",
-        ("U",),
-        "unmark all",
-        Group.MARK,
-        "list",
-        handler=on(ListView, lambda view: view.do_unmark()),
-    ),
+    _mark("mark.all", "*", "mark all rows that match the filter", lambda view: view.do_mark_all()),
+    _mark("mark.none", "U", "unmark all", lambda view: view.do_unmark()),
 )
 
 _LOGGED = frozenset({"network", "processor", "socket", "worker", "agent", "node", "deployment"})
@@ -328,16 +172,9 @@ OBJECTS = (
         "object",
         handler=on(View, lambda view: view.do_enter()),
     ),
-    Action(
-        "look.describe",
-        ("d",),
-        "describe: show all details",
-        Group.LOOK,
-        "object",
-        handler=opens("describe"),
-    ),
-    Action("look.yaml", ("y",), "show as YAML", Group.LOOK, "object", handler=opens("yaml")),
-    Action("look.logs", ("l",), "logs", Group.LOOK, "object", _LOGGED, handler=opens("logs")),
+    look("describe", "d", "describe: show all details"),
+    look("yaml", "y", "show as YAML"),
+    look("logs", "l", "logs", _LOGGED),
     Action(
         "look.failures",
         ("m",),
@@ -357,97 +194,38 @@ OBJECTS = (
         KINDS,
         handler=on(CodeEditor, lambda editor: editor.do_edit()),
     ),
-    Action(
-        "look.source",
-        (),
-        "source: commits and tags of its git repository",
-        Group.LOOK,
-        "object",
-        frozenset({"processor"}),
-        handler=opens("source"),
-    ),
+    look("source", "", "source: commits and tags of its git repository", frozenset({"processor"})),
     Action(
         "copy.name",
         ("c",),
         "copy the name",
         Group.LOOK,
         "pick",
-        handler=on(Navigation, lambda navigation: navigation.do_copy_name()),
+        handler=on(Navigation, lambda part: part.do_copy_name()),
     ),
 )
 
+_text = Binder(SearchableView, Group.TEXT, "text")
+
 TEXTS = (
     *moves("text", Group.TEXT, "beginning of the text", "end of the text"),
-    Action(
-        "text.left",
-        ("left",),
-        "scroll left",
-        Group.TEXT,
-        "text",
-        handler=on(SearchableView, lambda view: view.do_shift(-8)),
-    ),
-    Action(
-        "text.right",
-        ("right",),
-        "scroll right",
-        Group.TEXT,
-        "text",
-        handler=on(SearchableView, lambda view: view.do_shift(8)),
-    ),
-    Action(
-        "text.next",
-        ("n",),
-        "next match",
-        Group.TEXT,
-        "text",
-        handler=on(SearchableView, lambda view: view.do_find(1)),
-    ),
-    Action(
-        "text.last",
-        ("N",),
-        "previous match",
-        Group.TEXT,
-        "text",
-        handler=on(SearchableView, lambda view: view.do_find(-1)),
-    ),
-    Action(
-        "text.wrap",
-        ("w",),
-        "wrap long lines",
-        Group.TEXT,
-        "text",
-        handler=on(SearchableView, lambda view: view.do_wrap()),
-    ),
-    Action(
-        "text.only",
-        ("&",),
-        "show only matching lines",
-        Group.TEXT,
-        "text",
-        handler=on(SearchableView, lambda view: view.do_only_matches()),
-    ),
-    Action(
-        "text.copy",
-        ("c",),
-        "copy the whole text",
-        Group.TEXT,
-        "text",
-        handler=on(SearchableView, lambda view: view.do_copy_text()),
-    ),
-    Action(
-        "text.save",
-        ("W",),
-        "save the text to a file",
-        Group.TEXT,
-        "text",
-        handler=on(SearchableView, lambda view: view.do_save_text()),
-    ),
+    _text("text.left", "left", "scroll left", lambda view: view.do_shift(-8)),
+    _text("text.right", "right", "scroll right", lambda view: view.do_shift(8)),
+    _text("text.next", "n", "next match", lambda view: view.do_find(1)),
+    _text("text.last", "N", "previous match", lambda view: view.do_find(-1)),
+    _text("text.wrap", "w", "wrap long lines", lambda view: view.do_wrap()),
+    _text("text.only", "&", "show only matching lines", lambda view: view.do_only_matches()),
+    _text("text.copy", "c", "copy the whole text", lambda view: view.do_copy_text()),
+    _text("text.save", "W", "save the text to a file", lambda view: view.do_save_text()),
 )
 
 _ANY = frozenset({"", "network", "processor", "socket", "plug"})
 """Everything in a graph, and an empty one."""
 _CARDS = frozenset({"processor", "socket"})
 _PROCESSOR = frozenset({"processor"})
+
+_draft = Binder(NetworkEditor, Group.GRAPH, "draft")
+_edit = Binder(NetworkEditor, Group.CHANGE, "draft")
 
 DRAFTING = (
     Action(
@@ -503,21 +281,14 @@ DRAFTING = (
         _CARDS,
         handler=on(MessageSender, lambda sender: sender.do_send()),
     ),
-    Action(
+    _draft(
         "draft.apply",
-        ("enter",),
+        "enter",
         "apply the draft as one change; shows the changes first",
-        Group.GRAPH,
-        "draft",
-        handler=on(NetworkEditor, lambda editor: editor.do_apply_draft()),
+        lambda editor: editor.do_apply_draft(),
     ),
-    Action(
-        "draft.back",
-        ("u",),
-        "undo the last edit of the draft",
-        Group.GRAPH,
-        "draft",
-        handler=on(NetworkEditor, lambda editor: editor.do_step_back()),
+    _draft(
+        "draft.back", "u", "undo the last edit of the draft", lambda editor: editor.do_step_back()
     ),
     Action(
         "draft.code",
@@ -528,14 +299,7 @@ DRAFTING = (
         _CARDS,
         handler=on(CodeEditor, lambda editor: editor.do_edit_drafted()),
     ),
-    Action(
-        "draft.save",
-        ("W",),
-        "save the draft as a recipe",
-        Group.GRAPH,
-        "draft",
-        handler=on(NetworkEditor, lambda editor: editor.do_save_draft()),
-    ),
+    _draft("draft.save", "W", "save the draft as a recipe", lambda editor: editor.do_save_draft()),
     Action(
         "draft.settings",
         ("S",),
@@ -545,32 +309,26 @@ DRAFTING = (
         _ANY,
         handler=on(SettingsEditor, lambda editor: editor.do_settings()),
     ),
-    Action(
+    _edit(
         "draft.more",
-        ("+",),
+        "+",
         "raise the concurrency by 1 in the draft",
-        Group.CHANGE,
-        "draft",
+        lambda editor: editor.do_scale_drafted(1),
         _PROCESSOR,
-        handler=on(NetworkEditor, lambda editor: editor.do_scale_drafted(1)),
     ),
-    Action(
+    _edit(
         "draft.less",
-        ("-",),
+        "-",
         "lower the concurrency by 1 in the draft",
-        Group.CHANGE,
-        "draft",
+        lambda editor: editor.do_scale_drafted(-1),
         _PROCESSOR,
-        handler=on(NetworkEditor, lambda editor: editor.do_scale_drafted(-1)),
     ),
-    Action(
+    _edit(
         "draft.rename",
-        ("M",),
+        "M",
         "move a processor, or a socket that the draft adds, to a new name",
-        Group.CHANGE,
-        "draft",
+        lambda editor: editor.do_rename(),
         _CARDS,
-        handler=on(NetworkEditor, lambda editor: editor.do_rename()),
     ),
     Action(
         "draft.mark",
@@ -590,14 +348,7 @@ DRAFTING = (
         _ANY,
         handler=on(DraftCopies, lambda copies: copies.do_copy_drafted()),
     ),
-    Action(
-        "draft.delete",
-        ("D",),
-        "delete in the draft",
-        Group.CHANGE,
-        "draft",
-        handler=on(NetworkEditor, lambda editor: editor.do_delete_drafted()),
-    ),
+    _edit("draft.delete", "D", "delete in the draft", lambda editor: editor.do_delete_drafted()),
 )
 """Nothing changes in the network before the draft is applied."""
 

@@ -99,6 +99,12 @@ def test_plain_keys_are_enough(preset: str) -> None:
         assert plain or not bound, f"{action.id} needs {bound}"
 
 
+def test_a_change_with_a_preview_asks_first() -> None:
+    for action in REGISTRY:
+        if action.effect and action.effect.preview:
+            assert action.danger >= Danger.MODERATE, action.id
+
+
 def test_action_has_either_a_handler_or_an_effect() -> None:
     for action in REGISTRY:
         assert (action.handler is None) != (action.effect is None), action.id

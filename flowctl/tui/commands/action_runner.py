@@ -116,20 +116,14 @@ class ActionRunner:
         requests = [ActionRequest(action, target, argument) for target in targets]
         preview = action.effect.preview if action.effect else None
         if hidden or confirmation.needs_confirmation(action, targets, argument):
-            question = self._prompt(requests, hidden, skipped=skipped)
+            question = self._prompt(requests, hidden, skipped)
             if preview:
                 self._add_preview(question, preview, targets)
-        elif preview:
-            self._confirm_if_previewed(requests, preview)
         else:
             self.do(requests)
 
     def _prompt(
-        self,
-        requests: Sequence[ActionRequest],
-        hidden: Sequence[Target],
-        preview: Sequence[Line] = (),
-        skipped: int = 0,
+        self, requests: Sequence[ActionRequest], hidden: Sequence[Target], skipped: int
     ) -> list[Line]:
         """Open the confirmation of the requests of one action, and return its lines."""
         screen = self._screen
@@ -144,7 +138,6 @@ class ActionRunner:
             question += confirmation.warning_lines(
                 f"not included: {skipped:,} marked, to which this does not apply"
             )
-        question += preview
         screen.confirm(
             question,
             lambda: self.do(requests),
@@ -152,25 +145,6 @@ class ActionRunner:
             commands=[*map(screen.in_shell, confirmation.commands(action, targets, argument))],
         )
         return question
-
-    def _confirm_if_previewed(
-        self,
-        requests: Sequence[ActionRequest],
-        preview: Callable[[Control, Target], Sequence[Line]],
-    ) -> None:
-        """Run requests without a confirmation, unless their preview has something to show."""
-
-        def decide(lines: Sequence[Line]) -> None:
-            if lines:
-                self._prompt(requests, (), [line(""), *lines])
-            else:
-                self.do(requests)
-
-        def read(control: Control) -> None:
-            lines = [row for _, target, _ in requests for row in preview(control, target)]
-            self._screen.call_later(decide, lines)
-
-        self._screen.threads.submit(read, self._report_error)
 
     def _add_preview(
         self,
@@ -317,11 +291,11 @@ class ActionRunner:
 
     # Doing
 
-    def carry_out(self, act: Callable[[Control], str], command: str) -> None:
+    def carry_out(
+        self, act: Callable[[Control], str], command: str, *, is_atomic: bool = False
+    ) -> None:
         """Run a function in a thread and report its result."""
-        self._carry_out(act, command, is_atomic=False)
 
-    def _carry_out(self, act: Callable[[Control], str], command: str, *, is_atomic: bool) -> None:
         def job(control: Control) -> None:
             outcome = _attempt(partial(act, control.for_user("ui", command)))
             self._screen.report(*_report_of(outcome, is_atomic=is_atomic), command)
@@ -364,7 +338,7 @@ class ActionRunner:
             unmark([report])
             return report
 
-        self._carry_out(act, effect.command(target, argument), is_atomic=effect.is_atomic)
+        self.carry_out(act, effect.command(target, argument), is_atomic=effect.is_atomic)
 
     def _unmarker(self, requests: Sequence[ActionRequest]) -> Callable[[Outcomes], None]:
         """Return a function for any thread that unmarks the present selection after its change."""

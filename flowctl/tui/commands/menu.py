@@ -59,7 +59,7 @@ def _others(screen: CommandScreen) -> list[Option]:
     cockpit = screen.cockpit
     dead = ViewLocation("queues", filter="role=dead ready>0")
     readonly = "on until you quit" if cockpit.readonly else "off; Enter turns it on"
-    key = {name: cockpit.keymap.key_label(cockpit.registry[name]) for name in _ACTIONS}
+    key = {name: cockpit.key_label(name) for name in _ACTIONS}
     is_refused = cockpit.readonly or "queue.requeue" in cockpit.denied
     remedy = "" if is_refused else f"; {key['queue.requeue']} retries them"
     act = {name: partial(screen.run, cockpit.registry[name]) for name in _ACTIONS}

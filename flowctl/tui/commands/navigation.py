@@ -110,11 +110,10 @@ class Navigation:
         if target is None or name not in views or not views[name].widget.shows_one_network:
             self.go(ViewLocation(name))
             return
-        network = target.name if target.kind == "network" else target.network
         is_in_graph = (
             target.kind in ("processor", "plug") and not self.screen.view.shows_one_network
         )
-        about = Target("network", network) if network else None
+        about = Target("network", target.home) if target.home else None
         # A graph takes the filter of its location as the name of the item to select.
         self.go(ViewLocation(name, about, target.name if is_in_graph else ""))
 
@@ -151,7 +150,7 @@ class Navigation:
             self.screen.repaint_bars()
         elif not self.screen.view.clear() and not self.out(1):
             cockpit = self.screen.cockpit
-            key = cockpit.keymap.key_label(cockpit.registry["quit"]) or ":quit"
+            key = cockpit.key_label("quit") or ":quit"
             self._jump(lambda: self.screen.history.step(-1), f"this is the first view; {key} quits")
 
     def do_quit(self) -> None:
@@ -203,7 +202,7 @@ class Navigation:
         screen = self.screen
         screen.network = name
         about = screen.view.location.about
-        shown = about and (about.name if about.kind == "network" else about.network)
+        shown = about and about.home
         if not name or not shown or shown == name:
             self.show(screen.history.here)
             return

@@ -77,10 +77,7 @@ class SplitView(Widget, inherit_bindings=False):
                 "the split view works only in lists and graphs", Tone.WARN
             )
             return
-        turn, close = (
-            self.main_screen.cockpit.keymap.key_label(self.main_screen.cockpit.registry[name])
-            for name in ("beside", "beside.close")
-        )
+        turn, close = map(self.main_screen.cockpit.key_label, ("beside", "beside.close"))
         self.main_screen.show_message(
             f"split view: {self.chosen_view} of the selection; "
             f"{turn} shows the next, {close} closes it"

@@ -126,7 +126,11 @@ class Tour(Bar):
         self._has_opened_run |= self._main.view.view_name == "trace"
         number = self._step()
         title = f" Tour {number + 1}/{len(_STEPS)} " if number < len(_STEPS) else " Tour done "
-        spans = (Span(title, Tone.CHIP), Span(" "), *_with_keys(self._text(number), self._key))
+        spans = (
+            Span(title, Tone.CHIP),
+            Span(" "),
+            *_with_keys(self._text(number), self._main.cockpit.key_label),
+        )
         lines = wrap_words(Line(spans), max(20, self.screen.size.width))
         self.styles.height = len(lines)
         self.paint(lines)
@@ -143,10 +147,6 @@ class Tour(Bar):
         target = view.target()
         is_selected = not step.cards or (target is not None and target.name in step.cards)
         return step.act if is_selected else step.select
-
-    def _key(self, action: str) -> str:
-        cockpit = self._main.cockpit
-        return cockpit.keymap.key_label(cockpit.registry[action])
 
 
 def _with_keys(text: str, key_of: Callable[[str], str]) -> list[Span]:

@@ -16,7 +16,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, TypeVar
+from typing import Any, Generic, TypeVar
 
 from flowctl.base.text.formatting import with_article
 from flowctl.errors import FlowError
@@ -90,7 +90,7 @@ class Effect:
     warning: Callable[[Target], str] = lambda _target: ""
     """Returns a warning about a target for the confirmation."""
     preview: Callable[[Control, Target], Sequence[Line]] | None = None
-    """Returns what it would change, for the confirmation; if there are lines, one is needed."""
+    """Returns what it would change, for the confirmation."""
     act_on_all: ActOnAll | None = None
     """Changes several targets faster than `act` would."""
     amount: Callable[[Sequence[Target]], str] | None = None
@@ -150,6 +150,28 @@ class Action:
     def applies(self, kind: str) -> bool:
         """Return whether it applies to a kind."""
         return not self.kinds or kind in self.kinds
+
+
+@dataclass(frozen=True)
+class Binder(Generic[T]):
+    """Creates the actions of one receiver that share a section of the help and a scope."""
+
+    receiver: type[T]
+    group: Group
+    scope: str = "global"
+
+    def __call__(
+        self,
+        name: str,
+        keys: str,
+        summary: str,
+        call: Callable[[T], object],
+        kinds: frozenset[str] = frozenset(),
+    ) -> Action:
+        """Return an action; spaces separate its `keys`."""
+        handler = on(self.receiver, call)
+        bound = tuple(keys.split())
+        return Action(name, bound, summary, self.group, self.scope, kinds, handler=handler)
 
 
 def command(

@@ -25,7 +25,7 @@ from flowctl.output.render.basics.boxes import box, with_scroll_bar
 from flowctl.output.render.basics.lines import Line, Span, cut_off
 from flowctl.output.render.basics.text_width import size
 from flowctl.output.render.basics.tones import Tone
-from flowctl.tui.core.actions import Action, Group, on
+from flowctl.tui.core.actions import Binder, Group
 from flowctl.tui.core.view import View, moves
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.canvas import Scrollable
@@ -347,30 +347,16 @@ def _split(room: int, sizes: Sequence[float]) -> Iterator[tuple[int, int]]:
         start = end
 
 
+_panel = Binder(Dashboard, Group.MOVE, "dashboard")
+
 ACTIONS = (
-    Action(
-        "panel.next",
-        ("tab",),
-        "next panel",
-        Group.MOVE,
-        "dashboard",
-        handler=on(Dashboard, lambda view: view.do_next_tile(1)),
-    ),
-    Action(
-        "panel.previous",
-        ("shift+tab",),
-        "previous panel",
-        Group.MOVE,
-        "dashboard",
-        handler=on(Dashboard, lambda view: view.do_next_tile(-1)),
-    ),
-    Action(
+    _panel("panel.next", "tab", "next panel", lambda view: view.do_next_tile(1)),
+    _panel("panel.previous", "shift+tab", "previous panel", lambda view: view.do_next_tile(-1)),
+    _panel(
         "panel.enlarge",
-        ("=",),
+        "=",
         "enlarge the panel, or show all panels again",
-        Group.MOVE,
-        "dashboard",
-        handler=on(Dashboard, lambda view: view.do_enlarge()),
+        lambda view: view.do_enlarge(),
     ),
     *moves("panel", Group.MOVE, "beginning of the panel", "end of the panel"),
 )

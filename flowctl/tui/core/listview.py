@@ -100,7 +100,7 @@ class ListView(View):
             return selection
         return Selection(
             rows=200,
-            network=about.name if about.kind == "network" else about.network,
+            network=about.home,
             processor=about.name if about.kind == "processor" else "",
             agent=about.name if about.kind == "agent" else "",
         )
@@ -269,7 +269,6 @@ class ListView(View):
     def empty_reason(self) -> str:
         """Return why nothing is listed."""
         grid = self.grid
-        keys = self.main_screen.cockpit.keymap
         read = grid.board.searched or len(grid.board.rows)
         hidden = plural(read, self.main_screen.words.of(self.kind))
         if grid.filter.note:
@@ -279,7 +278,7 @@ class ListView(View):
         if read and grid.filter.text:
             return f"the filter hides {hidden}; `Esc` clears the filter"
         if read:
-            key = keys.key_label(self.main_screen.cockpit.registry["list.faults"])
+            key = self.main_screen.cockpit.key_label("list.faults")
             return f"no problems; `{key}` shows all ({hidden})"
         if any(self.selectors()):
             return f"no {self.view_name} match {self.selectors().terms()}; `Esc` clears the filter"
@@ -292,8 +291,17 @@ class ListView(View):
     def heading(self) -> list[Span]:
         """Return the number of objects, the filter and other settings of the list."""
         grid = self.grid
-        shown = len(grid.rows)
-        spans = [Span(self.count_text(), Tone.STRONG)]
+        spans = [Span(self.count_text(), Tone.STRONG), *self.selection_notes()]
+        if len(grid.rows) > grid.page:
+            spans.append(Span(f"  {grid.at + 1}/{len(grid.rows)}", Tone.DIM))
+        if self._part():
+            spans.append(Span(f"  {self._way_to_all()}", Tone.DIM))
+        return spans + [Span(f"  {cut.note}", Tone.WARN) for cut in grid.board.cuts if not cut.part]
+
+    def selection_notes(self) -> list[Span]:
+        """Return the notes of the heading on the filter and the marks."""
+        grid = self.grid
+        spans = []
         if grid.filter.text:
             spans += [Span("  /"), Span(grid.filter.text, Tone.MATCH)]
         if grid.filter.note:
@@ -306,11 +314,7 @@ class ListView(View):
             hidden = len(grid.hidden_marks())
             note = f", {count(hidden)} hidden" if hidden else ""
             spans += [Span("  "), Span(f" {count(len(grid.marks))} marked{note} ", Tone.CHIP)]
-        if shown > grid.page:
-            spans.append(Span(f"  {grid.at + 1}/{shown}", Tone.DIM))
-        if self._part():
-            spans.append(Span(f"  {self._way_to_all()}", Tone.DIM))
-        return spans + [Span(f"  {cut.note}", Tone.WARN) for cut in grid.board.cuts if not cut.part]
+        return spans
 
     def count_text(self) -> str:
         """Return how many objects are shown, and of which part of them."""

@@ -87,6 +87,9 @@ class Application(Protocol):
     def keymap(self) -> Keymap:
         """The keys of all actions."""
 
+    def key_label(self, name: str) -> str:
+        """Return the key of the action with this ID, as hints show it."""
+
     def threads_of(self, name: str) -> ThreadPool:
         """Return threads for the cluster of another context; the caller closes them."""
 

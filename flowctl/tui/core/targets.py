@@ -43,6 +43,11 @@ class Target:
         return self.name
 
     @property
+    def home(self) -> str:
+        """The network that it is in, or that it is."""
+        return self.name if self.kind == "network" else self.network
+
+    @property
     def processor(self) -> str:
         """The name of the processor, if this is one or an object that is named after its socket."""
         return processor_of(SocketName(self.name))

@@ -8,7 +8,7 @@ Methods named `do_…` are the handlers of keys.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any, ClassVar, cast
 
@@ -19,7 +19,7 @@ from textual.widget import Widget
 from flowctl.output.render.basics.boxes import box, centered, inside, with_scroll_bar
 from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.tones import Tone
-from flowctl.tui.core.actions import Action, Group, Handler, on, worded
+from flowctl.tui.core.actions import Action, Binder, Group, Handler, on, worded
 from flowctl.tui.core.background_reads import FeedReading, Link, PeriodicReader, Read, is_outage
 from flowctl.tui.core.bars import span_at
 from flowctl.tui.core.protocols import ViewScreen
@@ -390,6 +390,12 @@ def opens(view_name: str) -> Handler:
     return on(View, lambda view: view.do_open(view_name))
 
 
+def look(view_name: str, key: str, summary: str, kinds: frozenset[str] = frozenset()) -> Action:
+    """Return the action `look.VIEW`, which opens a view about the selected object."""
+    bind = Binder(View, Group.LOOK, "object")
+    return bind(f"look.{view_name}", key, summary, lambda view: view.do_open(view_name), kinds)
+
+
 def switch(
     action_id: str, keys: tuple[str, ...], summary: str, view_name: str, scope: str = "global"
 ) -> Action:
@@ -400,20 +406,16 @@ def switch(
 
 def moves(scope: str, group: Group, first: str, last: str) -> tuple[Action, ...]:
     """Return the actions that move the cursor, or scroll."""
-    page_down = ("pagedown", "space", "ctrl+f") if scope == "text" else ("pagedown", "ctrl+f")
-
-    def move(
-        name: str, keys: tuple[str, ...], summary: str, call: Callable[[View], None]
-    ) -> Action:
-        return Action(f"{scope}.{name}", keys, summary, group, scope, handler=on(View, call))
+    move = Binder(View, group, scope)
+    page_down = "pagedown space ctrl+f" if scope == "text" else "pagedown ctrl+f"
 
     return (
-        move("down", ("j", "down"), "down", lambda view: view.do_move(1)),
-        move("up", ("k", "up"), "up", lambda view: view.do_move(-1)),
-        move("page-down", page_down, "a page down", lambda view: view.do_page(1)),
-        move("page-up", ("pageup",), "a page up", lambda view: view.do_page(-1)),
-        move("half-down", (")", "ctrl+d"), "half a page down", lambda view: view.do_page(0.5)),
-        move("half-up", ("(", "ctrl+u"), "half a page up", lambda view: view.do_page(-0.5)),
-        move("top", ("g", "home"), first, lambda view: view.do_edge(-1)),
-        move("bottom", ("G", "end"), last, lambda view: view.do_edge(1)),
+        move(f"{scope}.down", "j down", "down", lambda view: view.do_move(1)),
+        move(f"{scope}.up", "k up", "up", lambda view: view.do_move(-1)),
+        move(f"{scope}.page-down", page_down, "a page down", lambda view: view.do_page(1)),
+        move(f"{scope}.page-up", "pageup", "a page up", lambda view: view.do_page(-1)),
+        move(f"{scope}.half-down", ") ctrl+d", "half a page down", lambda view: view.do_page(0.5)),
+        move(f"{scope}.half-up", "( ctrl+u", "half a page up", lambda view: view.do_page(-0.5)),
+        move(f"{scope}.top", "g home", first, lambda view: view.do_edge(-1)),
+        move(f"{scope}.bottom", "G end", last, lambda view: view.do_edge(1)),
     )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Sequence
 from typing import Any
 
 from msgspec.structs import replace
@@ -11,6 +12,7 @@ from msgspec.structs import replace
 from flowctl.base.text.formatting import plural
 from flowctl.errors import FlowError
 from flowctl.model.calls.call_queries import MOST_COUNTED, CallFilter
+from flowctl.model.calls.calls import Call
 from flowctl.model.calls.replay_plans import ReplayPlan
 from flowctl.model.calls.values import Value
 from flowctl.model.states import TERMINAL, CallStatus
@@ -25,8 +27,10 @@ from flowctl.services.calls import (
     calls,
     earlier_replays,
     handled_failures,
+    remedies,
     repeating,
     replays,
+    retry_checks,
     retrying,
 )
 from flowctl.services.control import Control
@@ -92,6 +96,16 @@ def _replay_preview(control: Control, target: Target) -> list[Line]:
 def _retry(control: Control, target: Target, _argument: str) -> str:
     retrying.retry(control, [calls.find(control, target.name)], named=True, is_confirmed=True)
     return f"{target.name[:12]} retried in its run"
+
+
+def retry_all(control: Control, chosen: Sequence[Call], subject: str) -> str:
+    """Retry those of the failed calls of a run, an error or a version that can be retried."""
+    failed, notes = retry_checks.retriable(control, chosen)
+    if not failed:
+        raise remedies.nothing_retried(control, chosen, notes, subject)
+
+    count = len(retrying.retry(control, failed))
+    return "; ".join([f"{subject}: {plural(count, 'call')} retried", *notes])
 
 
 def _retry_preview(control: Control, target: Target) -> list[Line]:

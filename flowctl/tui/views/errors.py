@@ -25,9 +25,6 @@ from flowctl.services.calls import (
     earlier_replays,
     failures,
     handled_failures,
-    remedies,
-    retry_checks,
-    retrying,
 )
 from flowctl.services.control import Control
 from flowctl.services.networks import task_names
@@ -45,6 +42,7 @@ from flowctl.tui.core.listview import with_task_names
 from flowctl.tui.core.selector_terms import Selectors, split_selectors
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewLocation
+from flowctl.tui.views.calls import retry_all
 
 
 def _socket_and_exception(target: Target) -> tuple[str, str]:
@@ -71,12 +69,7 @@ def _retry_group(control: Control, target: Target, _argument: str) -> str:
         count = sum(queues.retry(control, dead, []).values())
         message = f"{target.name}: {plural(count, 'call')} retried"
         return "; ".join(filter(None, [message, describe_left_out(control, dead)]))
-    chosen = _calls_of(control, target)
-    failed, notes = retry_checks.retriable(control, chosen)
-    if not failed:
-        raise remedies.nothing_retried(control, chosen, notes, target.name)
-    count = len(retrying.retry(control, failed))
-    return "; ".join([f"{target.name}: {plural(count, 'call')} retried", *notes])
+    return retry_all(control, _calls_of(control, target), target.name)
 
 
 def _retry_preview(control: Control, target: Target) -> list[Line]:

@@ -24,7 +24,7 @@ from flowctl.services.logs.logs import Filter
 from flowctl.services.logs.remote_logs import MergedLogs
 from flowctl.services.records.tagged_lines import poll_with_tags
 from flowctl.tui.commands.navigation import Navigation
-from flowctl.tui.core.actions import Action, Group, on
+from flowctl.tui.core.actions import Action, Binder, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.selector_terms import Selectors, split_selectors
 from flowctl.tui.core.targets import Target
@@ -53,37 +53,35 @@ class Logs(SearchableView):
     @staticmethod
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
-
-        def action(name: str, key: str, summary: str, call: Callable[[Logs], None]) -> Action:
-            return Action(name, (key,), summary, Group.LOGS, "logs", handler=on(Logs, call))
+        bind = Binder(Logs, Group.LOGS, "logs")
 
         return (
-            action("logs.run", "enter", "open the run of a line", lambda view: view.do_run()),
-            action("logs.follow", "s", "follow new lines, or pause", lambda view: view.do_follow()),
-            action(
+            bind("logs.run", "enter", "open the run of a line", lambda view: view.do_run()),
+            bind("logs.follow", "s", "follow new lines, or pause", lambda view: view.do_follow()),
+            bind(
                 "logs.level",
                 "v",
                 "minimum level: all, info, warning, error",
                 lambda view: view.do_level(),
             ),
-            action(
+            bind(
                 "logs.stamps",
                 "t",
                 "timestamps: time, date and time, none",
                 lambda view: view.do_stamps(),
             ),
-            action("logs.since", "'", "choose the start time", lambda view: view.do_since()),
-            action(
+            bind("logs.since", "'", "choose the start time", lambda view: view.do_since()),
+            bind(
                 "logs.mark", "m", "draw a line after the newest entry", lambda view: view.do_rule()
             ),
-            action("logs.json", "J", "format JSON", lambda view: view.do_pretty()),
-            action(
+            bind("logs.json", "J", "format JSON", lambda view: view.do_pretty()),
+            bind(
                 "logs.clear",
                 "E",
                 "clear the screen; the logs are kept",
                 lambda view: view.do_empty(),
             ),
-            action(
+            bind(
                 "logs.previous",
                 "p",
                 "go to the previous start of a worker",

@@ -167,11 +167,7 @@ class Messages(ListView):
         spans.append(Span(f"  {plural(peeked.waits, 'message')}", Tone.NOTE))
         if peeked.waits > listed:
             spans.append(Span(f", the oldest {listed} of them", Tone.DIM))
-        if self.grid.filter.text:
-            spans += [Span("  /"), Span(self.grid.filter.text, Tone.MATCH)]
-        if self.grid.marks:
-            spans += [Span("  "), Span(f" {len(self.grid.marks)} marked ", Tone.CHIP)]
-        return [*spans, Span("  r refreshes", Tone.DIM)]
+        return [*spans, *self.selection_notes(), Span("  r refreshes", Tone.DIM)]
 
     def command(self) -> str:
         """Return the same as a command."""

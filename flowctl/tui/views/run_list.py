@@ -42,7 +42,7 @@ from flowctl.output.render.calls import run_lists
 from flowctl.output.render.calls.approvals import summarize
 from flowctl.output.render.calls.cancellations import describe_cancellation
 from flowctl.recipe.syntax.times import moment
-from flowctl.services.calls import handled_failures, remedies, retry_checks, retrying
+from flowctl.services.calls import handled_failures, retry_checks
 from flowctl.services.control import Control
 from flowctl.services.networks import task_names
 from flowctl.services.operations import Danger
@@ -54,6 +54,7 @@ from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.selector_terms import split_selectors
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewLocation
+from flowctl.tui.views.calls import retry_all
 from flowctl.tui.widgets.canvas import Canvas
 
 ROWS = 200
@@ -124,12 +125,7 @@ def _cancel_all(
 
 
 def _retry(control: Control, target: Target, _argument: str) -> str:
-    chosen = run_calls.failed(control, target.name)
-    failed, notes = retry_checks.retriable(control, chosen)
-    if not failed:
-        raise remedies.nothing_retried(control, chosen, notes, f"run {target.name[:12]}")
-    count = len(retrying.retry(control, failed))
-    return "; ".join([f"run {target.name[:12]}: {plural(count, 'call')} retried", *notes])
+    return retry_all(control, run_calls.failed(control, target.name), f"run {target.name[:12]}")
 
 
 def _retry_preview(control: Control, target: Target) -> list[Line]:

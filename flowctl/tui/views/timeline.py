@@ -30,7 +30,7 @@ from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view import opens
+from flowctl.tui.core.view import look
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.grid import Grid
 
@@ -98,14 +98,11 @@ class Trace(ListView):
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
         return (
-            Action(
-                "look.trace",
-                ("t",),
+            look(
+                "trace",
+                "t",
                 "timeline of the run",
-                Group.LOOK,
-                "object",
                 frozenset({"call", "run", "message", "approval", "failure"}),
-                handler=opens("trace"),
             ),
             _action(
                 "right", "right", "unfold, then go to the first child", lambda v: v.do_unfold()

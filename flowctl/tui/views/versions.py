@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from flowctl.base.text.formatting import plural
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.rollouts import RolloutState
 from flowctl.output.render.basics.lines import Line
 from flowctl.planning.rollout_reports import sentence
-from flowctl.services.calls import failed_calls, handled_failures, retry_checks, retrying
+from flowctl.services.calls import failed_calls, handled_failures
 from flowctl.services.calls.failed_calls import Choice
 from flowctl.services.control import Control
 from flowctl.services.networks import rollouts
@@ -19,6 +18,7 @@ from flowctl.tui.core.confirmation import warning_lines
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import opens
+from flowctl.tui.views.calls import retry_all
 
 _MOST_RETRIED = 100_000
 
@@ -70,9 +70,7 @@ def _retry_preview(control: Control, target: Target) -> list[Line]:
 
 
 def _retry(control: Control, target: Target, _argument: str) -> str:
-    failed, notes = retry_checks.retriable(control, _failures(control, target))
-    count = len(retrying.retry(control, failed))
-    return "; ".join([f"{target.name}: {plural(count, 'call')} retried", *notes])
+    return retry_all(control, _failures(control, target), target.name)
 
 
 def _is_withdrawn(target: Target) -> bool:

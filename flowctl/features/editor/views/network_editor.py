@@ -156,7 +156,7 @@ class NetworkEditor:
 
     def _file_warning(self) -> str:
         """Return the warning that a recipe file manages the network, and is not changed yet."""
-        key = self._screen.cockpit.keymap.key_label(self._screen.cockpit.registry["draft.save"])
+        key = self._screen.cockpit.key_label("draft.save")
         return (
             f"{self.network} is managed by {Path(self._manager()).name}: "
             f"{key} saves the draft there"

@@ -168,9 +168,7 @@ class DraftedView(GraphView):
         if self.trial and self.trial.ending is None:
             labels = {"graph.try": "cancel"}
         cockpit = self.main_screen.cockpit
-        key_hints = [
-            (cockpit.keymap.key_label(cockpit.registry[name]), labels[name]) for name in labels
-        ]
+        key_hints = [(cockpit.key_label(name), labels[name]) for name in labels]
         keys = key_hints if self.draft else [key for key in key_hints if key[1] != "apply"]
         left = self.size.width - sum(size(chip.text) for chip in chips) - 3
         return [*chips, Span("  "), *hints_within(keys, left)]
@@ -229,7 +227,7 @@ class DraftedView(GraphView):
                 screen.show_message(message, Tone.WARN)
                 self.draft_changed()
                 return
-            key = screen.cockpit.keymap.key_label(screen.cockpit.registry["undo"])
+            key = screen.cockpit.key_label("undo")
             restore_hint = f"; {key} restores it" if draft.steps else ""
             screen.show_message(f"draft discarded: nothing was changed{restore_hint}")
             if draft.steps:

@@ -19,7 +19,6 @@ from flowctl.features.graph.views.drafted_view import NetworkSnapshot
 from flowctl.features.graph.views.graph_rendering import box_tone
 from flowctl.features.graph.views.graph_zoom import RenderedGraph, Zoom
 from flowctl.features.graph.views.graphview import WALKING, GraphSnapshot, sketch_graph
-from flowctl.features.graph.views.legend import problems
 from flowctl.features.graph.views.panelled_view import PanelledView
 from flowctl.features.graph.views.past import location_at, prompt_for_moment
 from flowctl.features.graph.views.selection_panels import processors_of
@@ -40,7 +39,7 @@ from flowctl.output.render.basics.tones import Tone
 from flowctl.portable.tasks.application_names import is_for_other_tasks
 from flowctl.services.control import Control
 from flowctl.services.networks import networks, recipe_files, recipes
-from flowctl.tui.core.actions import Action, Group, on
+from flowctl.tui.core.actions import Action, Binder, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewLocation
@@ -77,22 +76,20 @@ class Graph(PanelledView):
     @staticmethod
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
+        bind = Binder(Graph, Group.GRAPH, "graph")
+
         return (
-            Action(
+            bind(
                 "graph.bottleneck",
-                ("b",),
+                "b",
                 "bottleneck: show what limits the flow",
-                Group.GRAPH,
-                "graph",
-                handler=on(Graph, lambda view: view.do_bottleneck()),
+                lambda view: view.do_bottleneck(),
             ),
-            Action(
+            bind(
                 "graph.past",
-                ("T",),
+                "T",
                 "the network at a past time, with its numbers",
-                Group.GRAPH,
-                "graph",
-                handler=on(Graph, lambda view: view.do_past()),
+                lambda view: view.do_past(),
             ),
             Action(
                 "processor.retry",
@@ -112,12 +109,8 @@ class Graph(PanelledView):
     @property
     def network(self) -> str:
         """The selected network; empty if none is selected, then the first one is shown."""
-        about_ = self.location.about
-        if about_ is None:
-            return self.main_screen.network
-        return (
-            about_.name if about_.kind == "network" else about_.network or self.main_screen.network
-        )
+        about = self.location.about
+        return (about and about.home) or self.main_screen.network
 
     def reader(self) -> Read:
         """Read the network and its numbers, with a new layout if it has changed."""
@@ -362,12 +355,6 @@ class Graph(PanelledView):
         card = self._card_name(limit.processor)
         self._reach(Item(limit.socket if card == limit.processor and limit.socket else card))
         self.explain()
-
-    def problems(self) -> list[Item]:
-        """Return the items with problems in the drawn part."""
-        drawn = self.graph_widget.sketch
-        snapshot = self.seen
-        return problems(drawn.graph, snapshot.reading.overlay) if drawn and snapshot else []
 
     def items_in_order(self, drawn: RenderedGraph) -> list[Item]:
         """Order the items so that `n` leads from one without a problem to a failing card first."""

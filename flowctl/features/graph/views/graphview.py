@@ -18,12 +18,13 @@ from flowctl.features.graph.drawing.labels import Level
 from flowctl.features.graph.drawing.layout import Orient
 from flowctl.features.graph.views.graph_widget import GraphWidget
 from flowctl.features.graph.views.graph_zoom import GraphRequest, RenderedGraph, Zoom, sketch
+from flowctl.features.graph.views.legend import problems
 from flowctl.features.monitoring.rules.live import ProcessorLive
 from flowctl.features.monitoring.services.flow_graphs import Reading
 from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.networks.flow import Processor, Topology
 from flowctl.output.render.basics.tones import Tone
-from flowctl.tui.core.actions import Action, Group, on
+from flowctl.tui.core.actions import Binder, Group
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view import View
 from flowctl.tui.core.view_history import ViewLocation
@@ -208,8 +209,9 @@ class GraphView(View):
     # Navigation
 
     def problems(self) -> list[Item]:
-        """Return the items with problems."""
-        return []
+        """Return the items with problems in the drawn part."""
+        drawn = self.graph_widget.sketch
+        return problems(drawn.graph, self.seen.reading.overlay) if drawn and self.seen else []
 
     def items_in_order(self, drawn: RenderedGraph) -> list[Item]:
         """Return all items in the order in which `n` goes through them."""
@@ -386,141 +388,49 @@ def sketch_graph(
         return sketch(topology, replace(request, focus="", hops=1), before)
 
 
+_move = Binder(GraphView, Group.MOVE, "picture")
+_graph = Binder(GraphView, Group.GRAPH, "picture")
+
 WALKING = (
-    Action(
+    _move(
         "move.right",
-        ("right",),
+        "right",
         "follow the line, or move right",
-        Group.MOVE,
-        "picture",
-        handler=on(GraphView, lambda view: view.do_walk(Side.RIGHT)),
+        lambda view: view.do_walk(Side.RIGHT),
     ),
-    Action(
-        "move.down",
-        ("j", "down"),
-        "down",
-        Group.MOVE,
-        "picture",
-        handler=on(GraphView, lambda view: view.do_walk(Side.DOWN)),
-    ),
-    Action(
+    _move("move.down", "j down", "down", lambda view: view.do_walk(Side.DOWN)),
+    _move(
         "move.left",
-        ("left",),
+        "left",
         "follow the line back, or move left",
-        Group.MOVE,
-        "picture",
-        handler=on(GraphView, lambda view: view.do_walk(Side.LEFT)),
+        lambda view: view.do_walk(Side.LEFT),
     ),
-    Action(
-        "move.up",
-        ("k", "up"),
-        "up",
-        Group.MOVE,
-        "picture",
-        handler=on(GraphView, lambda view: view.do_walk(Side.UP)),
+    _move("move.up", "k up", "up", lambda view: view.do_walk(Side.UP)),
+    _graph("graph.next", "n", "next problem or match", lambda view: view.do_problem(1)),
+    _graph("graph.last", "N", "previous problem or match", lambda view: view.do_problem(-1)),
+    _graph("graph.out", "{", "zoom out: cards, boxes, map", lambda view: view.do_zoom(-1)),
+    _graph(
+        "graph.in", "}", "zoom in: boxes, cards, sockets or tasks", lambda view: view.do_zoom(1)
     ),
-    Action(
-        "graph.next",
-        ("n",),
-        "next problem or match",
-        Group.GRAPH,
-        "picture",
-        handler=on(GraphView, lambda view: view.do_problem(1)),
+    _graph(
+        "graph.around", "a", "show only what is 1, 2 or 3 steps away", lambda view: view.do_around()
     ),
-    Action(
-        "graph.last",
-        ("N",),
-        "previous problem or match",
-        Group.GRAPH,
-        "picture",
-        handler=on(GraphView, lambda view: view.do_problem(-1)),
-    ),
-    Action(
-        "graph.out",
-        ("{",),
-        "zoom out: cards, boxes, map",
-        Group.GRAPH,
-        "picture",
-        handler=on(GraphView, lambda view: view.do_zoom(-1)),
-    ),
-    Action(
-        "graph.in",
-        ("}",),
-        "zoom in: boxes, cards, sockets or tasks",
-        Group.GRAPH,
-        "picture",
-        handler=on(GraphView, lambda view: view.do_zoom(1)),
-    ),
-    Action(
-        "graph.around",
-        ("a",),
-        "show only what is 1, 2 or 3 steps away",
-        Group.GRAPH,
-        "picture",
-        handler=on(GraphView, lambda view: view.do_around()),
-    ),
-    Action(
+    _graph(
         "graph.numbers",
-        ("i",),
+        "i",
         "choose the numbers shown on the lines",
-        Group.GRAPH,
-        "picture",
-        handler=on(GraphView, lambda view: view.do_numbers()),
+        lambda view: view.do_numbers(),
     ),
-    Action(
+    _graph(
         "graph.turn",
-        ("v",),
+        "v",
         "direction: left to right, top to bottom, automatic",
-        Group.GRAPH,
-        "picture",
-        handler=on(GraphView, lambda view: view.do_turn()),
+        lambda view: view.do_turn(),
     ),
-    Action(
-        "graph.first",
-        ("g", "home"),
-        "first card",
-        Group.MOVE,
-        "picture",
-        handler=on(GraphView, lambda view: view.do_edge(-1)),
-    ),
-    Action(
-        "graph.end",
-        ("G", "end"),
-        "last card",
-        Group.MOVE,
-        "picture",
-        handler=on(GraphView, lambda view: view.do_edge(1)),
-    ),
-    Action(
-        "graph.page-down",
-        ("pagedown", "ctrl+f"),
-        "a page down",
-        Group.MOVE,
-        "picture",
-        handler=on(GraphView, lambda view: view.do_page(1.0)),
-    ),
-    Action(
-        "graph.page-up",
-        ("pageup",),
-        "a page up",
-        Group.MOVE,
-        "picture",
-        handler=on(GraphView, lambda view: view.do_page(-1.0)),
-    ),
-    Action(
-        "graph.half-down",
-        (")", "ctrl+d"),
-        "half a page down",
-        Group.MOVE,
-        "picture",
-        handler=on(GraphView, lambda view: view.do_page(0.5)),
-    ),
-    Action(
-        "graph.half-up",
-        ("(", "ctrl+u"),
-        "half a page up",
-        Group.MOVE,
-        "picture",
-        handler=on(GraphView, lambda view: view.do_page(-0.5)),
-    ),
+    _move("graph.first", "g home", "first card", lambda view: view.do_edge(-1)),
+    _move("graph.end", "G end", "last card", lambda view: view.do_edge(1)),
+    _move("graph.page-down", "pagedown ctrl+f", "a page down", lambda view: view.do_page(1.0)),
+    _move("graph.page-up", "pageup", "a page up", lambda view: view.do_page(-1.0)),
+    _move("graph.half-down", ") ctrl+d", "half a page down", lambda view: view.do_page(0.5)),
+    _move("graph.half-up", "( ctrl+u", "half a page up", lambda view: view.do_page(-0.5)),
 )

@@ -9,16 +9,15 @@ from typing import Any
 
 from flowctl.base.text.formatting import age, clock_time
 from flowctl.errors import FlowError, InvalidInput
-from flowctl.features.graph.drawing.cursor import Item
 from flowctl.features.graph.services import past_graphs
 from flowctl.features.graph.views.graphview import GraphSnapshot, GraphView, sketch_graph
-from flowctl.features.graph.views.legend import about, problems
+from flowctl.features.graph.views.legend import about
 from flowctl.model.addresses import has_socket
 from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.tones import Tone
 from flowctl.recipe.syntax.times import moment
 from flowctl.services.control import Control
-from flowctl.tui.core.actions import Action, Group, on
+from flowctl.tui.core.actions import Action, Binder, Group
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.protocols import ViewScreen
@@ -48,31 +47,12 @@ class Past(GraphView):
     @staticmethod
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
+        bind = Binder(Past, Group.GRAPH, "past")
+
         return (
-            Action(
-                "past.earlier",
-                ("<",),
-                "one minute earlier",
-                Group.GRAPH,
-                "past",
-                handler=on(Past, lambda view: view.do_shift(-STEP)),
-            ),
-            Action(
-                "past.later",
-                (">",),
-                "one minute later",
-                Group.GRAPH,
-                "past",
-                handler=on(Past, lambda view: view.do_shift(STEP)),
-            ),
-            Action(
-                "past.time",
-                ("T",),
-                "another time",
-                Group.GRAPH,
-                "past",
-                handler=on(Past, lambda view: view.do_time()),
-            ),
+            bind("past.earlier", "<", "one minute earlier", lambda view: view.do_shift(-STEP)),
+            bind("past.later", ">", "one minute later", lambda view: view.do_shift(STEP)),
+            bind("past.time", "T", "another time", lambda view: view.do_time()),
         )
 
     def __init__(self, location: ViewLocation) -> None:
@@ -83,9 +63,8 @@ class Past(GraphView):
     @property
     def network(self) -> str:
         """The name of the network."""
-        network = self.location.about
-        assert network is not None, "the view needs one"
-        return network.name if network.kind == "network" else network.network
+        assert self.location.about is not None, "the view needs one"
+        return self.location.about.home
 
     def reader(self) -> Read:
         """Read what was recorded for the moment."""
@@ -145,12 +124,6 @@ class Past(GraphView):
         kind = "plug" if item.is_edge else "socket" if has_socket(item.name) else "processor"
         return Target(kind, item.name, self.network)
 
-    def problems(self) -> list[Item]:
-        """Return the items with problems in the drawn part."""
-        drawn = self.graph_widget.sketch
-        snapshot = self.seen
-        return problems(drawn.graph, snapshot.reading.overlay) if drawn and snapshot else []
-
     def do_enter(self) -> None:
         """Open nothing: all details are those of the present."""
         self.main_screen.show_message("details are only available in the live graph: Esc returns")
@@ -169,7 +142,7 @@ class Past(GraphView):
             ("past.time", "time"),
             ("back", "live"),
         ):
-            key = cockpit.keymap.key_label(cockpit.registry[name])
+            key = cockpit.key_label(name)
             spans += [Span("  "), Span(key, Tone.HEAD), Span(f" {label}", Tone.DIM)]
         return spans
 

@@ -22,10 +22,10 @@ from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.calls.paths import Hop, hops, whole
 from flowctl.services.control import Control
-from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.actions import Action
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.targets import Target, line
-from flowctl.tui.core.view import opens
+from flowctl.tui.core.view import look
 from flowctl.tui.core.view_history import ViewLocation
 
 
@@ -47,15 +47,7 @@ class Path(GraphView):
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
         return (
-            Action(
-                "look.path",
-                ("p",),
-                "show the run on the graph",
-                Group.LOOK,
-                "object",
-                frozenset({"call", "run", "approval"}),
-                handler=opens("path"),
-            ),
+            look("path", "p", "show the run on the graph", frozenset({"call", "run", "approval"})),
         )
 
     def __init__(self, location: ViewLocation) -> None:

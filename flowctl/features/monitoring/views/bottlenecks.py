@@ -18,7 +18,7 @@ def show_bottleneck(navigation: Navigation) -> None:
     target = screen.view.target()
     if target is None:
         return
-    network = target.name if target.kind == "network" else target.network
+    network = target.home
 
     def find(control: Control) -> None:
         topology = networks.topology(control, network)

@@ -12,7 +12,7 @@ from flowctl.features.monitoring.text import stats
 from flowctl.output.render.basics.boxes import centered
 from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.tones import Tone
-from flowctl.tui.core.actions import Action, Group, on
+from flowctl.tui.core.actions import Action, Binder, Group, on
 from flowctl.tui.core.dashboard import Dashboard, Sheet, Tile, columns, rows
 from flowctl.tui.core.view_history import ViewLocation
 
@@ -168,23 +168,11 @@ class ChartGrid(Dashboard):
         self.cursor = memory.get("cursor", 0)
 
 
+_move = Binder(ChartGrid, Group.MOVE, "grid")
+
 ACTIONS = (
-    Action(
-        "charts.left",
-        ("left",),
-        "previous chart",
-        Group.MOVE,
-        "grid",
-        handler=on(ChartGrid, lambda view: view.select(view.cursor - 1)),
-    ),
-    Action(
-        "charts.right",
-        ("right",),
-        "next chart",
-        Group.MOVE,
-        "grid",
-        handler=on(ChartGrid, lambda view: view.select(view.cursor + 1)),
-    ),
+    _move("charts.left", "left", "previous chart", lambda view: view.select(view.cursor - 1)),
+    _move("charts.right", "right", "next chart", lambda view: view.select(view.cursor + 1)),
     Action(
         "stats.since",
         ("'",),

@@ -17,6 +17,7 @@ from flowctl.output.render.basics.listing import board
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services.access import contexts
 from flowctl.tui.core.background_reads import FeedReading, Link, PeriodicReader, ThreadPool
+from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.view_history import ViewLocation
 
@@ -49,7 +50,7 @@ class Clusters(ListView):
         try:
             known = contexts.list_contexts(cockpit.settings)
         except FlowError as error:
-            self.main_screen.show_message(f"{error.message}; {error.remedy}", Tone.BAD)
+            self.main_screen.show_message(sentence(error), Tone.BAD)
             return
         self._locations = {context.name: contexts.place(context) for context in known}
         for name in self._locations:

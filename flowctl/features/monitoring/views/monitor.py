@@ -27,7 +27,7 @@ from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.networks import networks, pages
 from flowctl.services.operations import Danger
-from flowctl.tui.core.actions import Action, Effect, Group, command, on
+from flowctl.tui.core.actions import Action, Binder, Effect, Group, command, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.dashboard import Sheet, Tile, rows
 from flowctl.tui.core.targets import Target, line
@@ -67,6 +67,9 @@ class Monitor(chart_grid.ChartGrid):
     @staticmethod
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
+        move = Binder(Monitor, Group.MOVE, "grid")
+        edit = Binder(Monitor, Group.CHANGE, "monitor")
+
         return (
             *chart_grid.ACTIONS,
             Action(
@@ -103,46 +106,18 @@ class Monitor(chart_grid.ChartGrid):
                 "monitor",
                 handler=on(Monitor, lambda view: view.do_metric()),
             ),
-            Action(
-                "page.next",
-                (">",),
-                "next page of charts",
-                Group.MOVE,
-                "grid",
-                handler=on(Monitor, lambda view: view.do_next_page(1)),
+            move("page.next", ">", "next page of charts", lambda view: view.do_next_page(1)),
+            move(
+                "page.previous", "<", "previous page of charts", lambda view: view.do_next_page(-1)
             ),
-            Action(
-                "page.previous",
-                ("<",),
-                "previous page of charts",
-                Group.MOVE,
-                "grid",
-                handler=on(Monitor, lambda view: view.do_next_page(-1)),
-            ),
-            Action(
-                "page.unpin",
-                ("D",),
-                "delete the chart from the page",
-                Group.CHANGE,
-                "monitor",
-                handler=on(Monitor, lambda view: view.do_unpin()),
-            ),
-            Action(
+            edit("page.unpin", "D", "delete the chart from the page", lambda view: view.do_unpin()),
+            edit(
                 "page.rename",
-                ("M",),
+                "M",
                 "move the page to a new name: rename",
-                Group.CHANGE,
-                "monitor",
-                handler=on(Monitor, lambda view: view.do_rename_page()),
+                lambda view: view.do_rename_page(),
             ),
-            Action(
-                "page.delete",
-                (),
-                "delete the page",
-                Group.CHANGE,
-                "monitor",
-                handler=on(Monitor, lambda view: view.do_delete_page()),
-            ),
+            edit("page.delete", "", "delete the page", lambda view: view.do_delete_page()),
         )
 
     def __init__(self, location: ViewLocation) -> None:

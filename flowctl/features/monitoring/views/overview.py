@@ -27,7 +27,7 @@ from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.tui.commands.navigation import LIMITED, Navigation
-from flowctl.tui.core.actions import Action, Group, on
+from flowctl.tui.core.actions import Action, Binder, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.dashboard import Dashboard, Tile, columns, rows
 from flowctl.tui.core.targets import Target, line
@@ -67,24 +67,12 @@ class OverviewView(Dashboard):
     @staticmethod
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
+        move = Binder(OverviewView, Group.MOVE, "outline")
+
         return (
             *moves("outline", Group.MOVE, "first item", "last item"),
-            Action(
-                "outline.next-fault",
-                ("n",),
-                "next problem",
-                Group.MOVE,
-                "outline",
-                handler=on(OverviewView, lambda view: view.do_fault(1)),
-            ),
-            Action(
-                "outline.last-fault",
-                ("N",),
-                "previous problem",
-                Group.MOVE,
-                "outline",
-                handler=on(OverviewView, lambda view: view.do_fault(-1)),
-            ),
+            move("outline.next-fault", "n", "next problem", lambda view: view.do_fault(1)),
+            move("outline.last-fault", "N", "previous problem", lambda view: view.do_fault(-1)),
             Action(
                 "outline.limit",
                 ("b",),

@@ -5,7 +5,7 @@ The key of a row begins with that of its parent, which is how parents and childr
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from flowctl.base.text.formatting import count, plural
@@ -16,19 +16,15 @@ from flowctl.output.render.basics.listing import Row
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services import object_names
 from flowctl.services.control import Control
-from flowctl.tui.core.actions import Action, Group, on
+from flowctl.tui.core.actions import Action, Binder, Group
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
-from flowctl.tui.core.view import opens
+from flowctl.tui.core.view import look
 from flowctl.tui.widgets.grid import Grid
 
 _GROWS = frozenset(trees.KINDS)
 _USED = _GROWS - {"network"}
-
-
-def _fold_action(name: str, key: str, summary: str, call: Callable[[Tree], None]) -> Action:
-    return Action(f"tree.{name}", (key,), summary, Group.MOVE, "folds", handler=on(Tree, call))
 
 
 class CollapsibleGrid(Grid):
@@ -73,29 +69,15 @@ class Tree(ListView):
     @staticmethod
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
+        fold = Binder(Tree, Group.MOVE, "folds")
+
         return (
-            Action(
-                "look.tree",
-                ("x",),
-                "tree: its parts and workers",
-                Group.LOOK,
-                "object",
-                _GROWS,
-                handler=opens("tree"),
-            ),
-            Action(
-                "look.users",
-                ("u",),
-                "used by: its upstream sockets and plugs",
-                Group.LOOK,
-                "object",
-                _USED,
-                handler=opens("users"),
-            ),
-            _fold_action("right", "right", "expand, then go to the first child", Tree.do_unfold),
-            _fold_action("left", "left", "collapse, then go to the parent", Tree.do_fold),
-            _fold_action("in", "}", "expand one more level", lambda view: view.do_level(1)),
-            _fold_action("out", "{", "collapse one level", lambda view: view.do_level(-1)),
+            look("tree", "x", "tree: its parts and workers", _GROWS),
+            look("users", "u", "used by: its upstream sockets and plugs", _USED),
+            fold("tree.right", "right", "expand, then go to the first child", Tree.do_unfold),
+            fold("tree.left", "left", "collapse, then go to the parent", Tree.do_fold),
+            fold("tree.in", "}", "expand one more level", lambda view: view.do_level(1)),
+            fold("tree.out", "{", "collapse one level", lambda view: view.do_level(-1)),
         )
 
     def make_grid(self) -> Grid:
@@ -143,13 +125,7 @@ class Tree(ListView):
             )
         ]
         spans.append(Span(f"  {plural(total, 'object')}, {count(len(grid.rows))} shown", Tone.DIM))
-        if grid.filter.text:
-            spans += [Span("  /"), Span(grid.filter.text, Tone.MATCH)]
-        if grid.faults:
-            spans.append(Span("  problems only", Tone.WARN))
-        if grid.marks:
-            spans += [Span("  "), Span(f" {count(len(grid.marks))} marked ", Tone.CHIP)]
-        return spans
+        return [*spans, *self.selection_notes()]
 
     def command(self) -> str:
         """Return the same as a command."""
