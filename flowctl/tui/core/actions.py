@@ -16,7 +16,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, TypeVar
+from typing import Any, Generic, TypeVar
 
 from flowctl.base.text.formatting import with_article
 from flowctl.errors import FlowError
@@ -90,7 +90,7 @@ class Effect:
     warning: Callable[[Target], str] = lambda _target: ""
     """Returns a warning about a target for the confirmation."""
     preview: Callable[[Control, Target], Sequence[Line]] | None = None
-    """Returns what it would change, for the confirmation; if there are lines, one is needed."""
+    """Returns what it would change, for the confirmation."""
     act_on_all: ActOnAll | None = None
     """Changes several targets faster than `act` would."""
     amount: Callable[[Sequence[Target]], str] | None = None
@@ -99,7 +99,7 @@ class Effect:
     @property
     def label(self) -> str:
         """Its name in confirmations."""
-        return "retry" if self.verb == "requeue" else self.verb
+        return {"requeue": "retry", "again": "repeat"}.get(self.verb, self.verb)
 
 
 @dataclass(frozen=True)
@@ -152,6 +152,28 @@ class Action:
         return not self.kinds or kind in self.kinds
 
 
+@dataclass(frozen=True)
+class Binder(Generic[T]):
+    """Creates the actions of one receiver that share a section of the help and a scope."""
+
+    receiver: type[T]
+    group: Group
+    scope: str = "global"
+
+    def __call__(
+        self,
+        name: str,
+        keys: str,
+        summary: str,
+        call: Callable[[T], object],
+        kinds: frozenset[str] = frozenset(),
+    ) -> Action:
+        """Return an action; spaces separate its `keys`."""
+        handler = on(self.receiver, call)
+        bound = tuple(keys.split())
+        return Action(name, bound, summary, self.group, self.scope, kinds, handler=handler)
+
+
 def command(
     subcommand: str,
     arguments: Callable[[Target, str], Sequence[str]] = lambda target, _value: [target.address],
@@ -169,10 +191,14 @@ def change(
     when: Callable[[Target], bool] | None = None,
     kinds: frozenset[str] = frozenset(),
 ) -> Action:
-    """Return the action `KIND.VERB`, which changes objects of this kind, or of `kinds`."""
+    """Return the action `KIND.VERB`, which changes objects of this kind, or of `kinds`.
+
+    With an empty `key`, users enter its verb as a command.
+    """
     kinds = kinds or frozenset({name.partition(".")[0]})
+    keys = (key,) if key else ()
     return Action(
-        name, (key,), summary, Group.CHANGE, "object", kinds, danger, effect=effect, when=when
+        name, keys, summary, Group.CHANGE, "object", kinds, danger, effect=effect, when=when
     )
 
 
@@ -180,6 +206,10 @@ _RENAMED = {
     "view.pulse": "view.overview",
     "view.flows": "view.networks",
     "flows.versions": "networks.versions",
+    "calls.edit": "call.edit",
+    "journal.follow": "feed.follow",
+    "journal.other": "feed.other",
+    **{f"users.{name}": f"tree.{name}" for name in ("left", "right", "in", "out")},
 }
 """Former IDs of actions, which the key settings of users may still contain."""
 

@@ -62,12 +62,12 @@ def with_task_names(full_board: Board, names: Mapping[Address, str]) -> Board:
 class ListView(View):
     """A live list of the objects of one kind."""
 
-    kind: ClassVar[str] = ""
+    kind = ""
     nouns: ClassVar[str] = ""
     """The plural for its rows, if that is not its name."""
     scopes = frozenset({"list", "object", "pick"})
     keeps_data = True
-    empty_text: ClassVar[str] = ""
+    empty_text = ""
     """The text of an empty list, with how to add an object."""
 
     shell_command: ClassVar[str] = ""
@@ -100,7 +100,7 @@ class ListView(View):
             return selection
         return Selection(
             rows=200,
-            network=about.name if about.kind == "network" else about.network,
+            network=about.home,
             processor=about.name if about.kind == "processor" else "",
             agent=about.name if about.kind == "agent" else "",
         )
@@ -169,15 +169,40 @@ class ListView(View):
             # The names in a filter refer to columns and labels, which come with the rows.
             self.grid.filter = self.parse_filter(self.grid.filter.text, laid_out)
         self.grid.set_board(laid_out, stale=stale)
+        if self.main_screen.stage:
+            self.main_screen.stage.reconcile(self._processors().values())
+
         self.staged_changed()
         self._is_long |= any(cut.is_limit for cut in laid_out.cuts)
         self._update_search()
+
+    def _processors(self) -> dict[str, Target]:
+        """Return the listed processors by the keys of their rows."""
+        targets = ((row.key, self.row_target(row)) for row in self.grid.board.rows)
+        return {key: target for key, target in targets if target.kind == "processor"}
+
+    def staged_changed(self) -> None:
+        """Show staged changes in the rows of processors."""
+        stage = self.main_screen.stage
+        chips = {
+            key: ("concurrency", staged.text)
+            for key, target in (self._processors() if stage else {}).items()
+            if (staged := stage.of(target.address))
+        }
+        if chips != self.grid.chips:
+            self.grid.chips = chips
+            self.grid.draw()
+
+    @property
+    def layout_name(self) -> str:
+        """The name of its table in `views.toml`."""
+        return self.view_name
 
     def _apply_layout(self, full_board: Board) -> Board:
         """Apply `views.toml` to a listing; if its settings are invalid, only report that."""
         try:
             layout = self.main_screen.cockpit.user_config.layouts.check_layout(
-                self.view_name, full_board
+                self.layout_name, full_board
             )
         except Misconfigured as error:
             self._layout_problem = error.message
@@ -192,7 +217,7 @@ class ListView(View):
 
     def apply_user_config(self) -> None:
         """Apply the order and the columns of `views.toml`."""
-        sort = self.main_screen.cockpit.user_config.layouts.of(self.view_name).sort
+        sort = self.main_screen.cockpit.user_config.layouts.of(self.layout_name).sort
         self.grid.order = SortOrder(sort.removeprefix("-"), sort[:1] == "-")
         if self.reading.at is not None:
             self.display_reading()
@@ -244,7 +269,6 @@ class ListView(View):
     def empty_reason(self) -> str:
         """Return why nothing is listed."""
         grid = self.grid
-        keys = self.main_screen.cockpit.keymap
         read = grid.board.searched or len(grid.board.rows)
         hidden = plural(read, self.main_screen.words.of(self.kind))
         if grid.filter.note:
@@ -254,7 +278,7 @@ class ListView(View):
         if read and grid.filter.text:
             return f"the filter hides {hidden}; `Esc` clears the filter"
         if read:
-            key = keys.key_label(self.main_screen.cockpit.registry["list.faults"])
+            key = self.main_screen.cockpit.key_label("list.faults")
             return f"no problems; `{key}` shows all ({hidden})"
         if any(self.selectors()):
             return f"no {self.view_name} match {self.selectors().terms()}; `Esc` clears the filter"
@@ -267,8 +291,17 @@ class ListView(View):
     def heading(self) -> list[Span]:
         """Return the number of objects, the filter and other settings of the list."""
         grid = self.grid
-        shown = len(grid.rows)
-        spans = [Span(self.count_text(), Tone.STRONG)]
+        spans = [Span(self.count_text(), Tone.STRONG), *self.selection_notes()]
+        if len(grid.rows) > grid.page:
+            spans.append(Span(f"  {grid.at + 1}/{len(grid.rows)}", Tone.DIM))
+        if self._part():
+            spans.append(Span(f"  {self._way_to_all()}", Tone.DIM))
+        return spans + [Span(f"  {cut.note}", Tone.WARN) for cut in grid.board.cuts if not cut.part]
+
+    def selection_notes(self) -> list[Span]:
+        """Return the notes of the heading on the filter and the marks."""
+        grid = self.grid
+        spans = []
         if grid.filter.text:
             spans += [Span("  /"), Span(grid.filter.text, Tone.MATCH)]
         if grid.filter.note:
@@ -281,11 +314,7 @@ class ListView(View):
             hidden = len(grid.hidden_marks())
             note = f", {count(hidden)} hidden" if hidden else ""
             spans += [Span("  "), Span(f" {count(len(grid.marks))} marked{note} ", Tone.CHIP)]
-        if shown > grid.page:
-            spans.append(Span(f"  {grid.at + 1}/{shown}", Tone.DIM))
-        if self._part():
-            spans.append(Span(f"  {self._way_to_all()}", Tone.DIM))
-        return spans + [Span(f"  {cut.note}", Tone.WARN) for cut in grid.board.cuts if not cut.part]
+        return spans
 
     def count_text(self) -> str:
         """Return how many objects are shown, and of which part of them."""

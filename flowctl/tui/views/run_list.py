@@ -42,7 +42,7 @@ from flowctl.output.render.calls import run_lists
 from flowctl.output.render.calls.approvals import summarize
 from flowctl.output.render.calls.cancellations import describe_cancellation
 from flowctl.recipe.syntax.times import moment
-from flowctl.services.calls import handled_failures, remedies, retry_checks, retrying
+from flowctl.services.calls import handled_failures, retry_checks
 from flowctl.services.control import Control
 from flowctl.services.networks import task_names
 from flowctl.services.operations import Danger
@@ -54,6 +54,7 @@ from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.selector_terms import split_selectors
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewLocation
+from flowctl.tui.views.calls import retry_all
 from flowctl.tui.widgets.canvas import Canvas
 
 ROWS = 200
@@ -124,12 +125,7 @@ def _cancel_all(
 
 
 def _retry(control: Control, target: Target, _argument: str) -> str:
-    chosen = run_calls.failed(control, target.name)
-    failed, notes = retry_checks.retriable(control, chosen)
-    if not failed:
-        raise remedies.nothing_retried(control, chosen, notes, f"run {target.name[:12]}")
-    count = len(retrying.retry(control, failed))
-    return "; ".join([f"run {target.name[:12]}: {plural(count, 'call')} retried", *notes])
+    return retry_all(control, run_calls.failed(control, target.name), f"run {target.name[:12]}")
 
 
 def _retry_preview(control: Control, target: Target) -> list[Line]:
@@ -184,7 +180,7 @@ CHANGES = (
     change(
         "run.cancel",
         "K",
-        "cancel the run, with its queued calls; its clean-up still runs",
+        "stop: cancel the run and its queued calls; its clean-up still runs",
         Danger.MODERATE,
         Effect(
             command("cancel --run"),
@@ -209,8 +205,8 @@ CHANGES = (
         ),
         _has_failed,
     ),
-    _decision("approve", "A", Verdict.APPROVED),
-    _decision("reject", "R", Verdict.REJECTED),
+    _decision("approve", "O", Verdict.APPROVED),
+    _decision("reject", "X", Verdict.REJECTED),
 )
 
 
@@ -309,10 +305,6 @@ class Runs(ListView):
 
     DEFAULT_CSS = "Runs > .summary { layer: content; height: 0; margin: 0 2 1 2; }"
 
-    view_name = "runs"
-    key = "$"
-    aliases = ("traces",)
-    summary = "Runs: status, tags, progress, and what each waits for"
     empty_text = "no runs on record; `flowctl send TASK` starts one"
     kind = "run"
     takes_selectors = True
@@ -359,6 +351,17 @@ class Runs(ListView):
                 when=_has_failed,
             ),
         )
+
+    @property
+    def active_scopes(self) -> frozenset[str]:
+        """Add `find`, which plugins may name, while the filter has a tag."""
+        return self.scopes | {"find"} if self.selectors().tags else self.scopes
+
+    @property
+    def layout_name(self) -> str:
+        """`find` while the filter has a tag, if `views.toml` has such a table."""
+        has_own = "find" in self.main_screen.cockpit.user_config.layouts.looks
+        return "find" if has_own and self.selectors().tags else self.view_name
 
     def compose(self) -> Iterator[Widget]:
         """Add the summary."""

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from flowctl.base.text.formatting import plural
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.rollouts import RolloutState
 from flowctl.output.render.basics.lines import Line
 from flowctl.planning.rollout_reports import sentence
-from flowctl.services.calls import failed_calls, handled_failures, retry_checks, retrying
+from flowctl.services.calls import failed_calls, handled_failures
 from flowctl.services.calls.failed_calls import Choice
 from flowctl.services.control import Control
 from flowctl.services.networks import rollouts
@@ -19,6 +18,7 @@ from flowctl.tui.core.confirmation import warning_lines
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import opens
+from flowctl.tui.views.calls import retry_all
 
 _MOST_RETRIED = 100_000
 
@@ -26,11 +26,8 @@ _MOST_RETRIED = 100_000
 class Versions(ListView):
     """A row for each version, newest first."""
 
-    view_name = "versions"
-    summary = "Versions of networks: who changed what and why, compare, restore"
     empty_text = "no versions; every change of a recipe makes one"
     kind = "version"
-    accepts_object = True
     period = 2.0
 
     @staticmethod
@@ -73,9 +70,7 @@ def _retry_preview(control: Control, target: Target) -> list[Line]:
 
 
 def _retry(control: Control, target: Target, _argument: str) -> str:
-    failed, notes = retry_checks.retriable(control, _failures(control, target))
-    count = len(retrying.retry(control, failed))
-    return "; ".join([f"{target.name}: {plural(count, 'call')} retried", *notes])
+    return retry_all(control, _failures(control, target), target.name)
 
 
 def _is_withdrawn(target: Target) -> bool:
@@ -86,29 +81,17 @@ def _is_active(target: Target) -> bool:
     return not target.document.get("ended_at")
 
 
-class Rollouts(ListView):
-    """A row for each rollout, newest first."""
-
-    view_name = "rollouts"
-    aliases = ("canaries",)
-    summary = "Rollouts of canaries: both versions, and the verdict"
-    empty_text = "no rollouts; `flowctl apply --canary 10%` begins one"
-    kind = "rollout"
-
-    @staticmethod
-    def actions() -> tuple[Action, ...]:
-        """Return its actions."""
-        return (
-            _decision(
-                "promote", "P", "promote: the new version gets all runs", RolloutState.PROMOTED
-            ),
-            _decision("abort", "K", "abort: the old version gets all runs", RolloutState.WITHDRAWN),
-            change(
-                "rollout.retry",
-                "Q",
-                "retry the calls that failed on the withdrawn version",
-                Danger.MODERATE,
-                Effect(command("errors retry --ran-by"), _retry, "retry", preview=_retry_preview),
-                _is_withdrawn,
-            ),
-        )
+CHANGES = (
+    _decision(
+        "promote", "O", "approve: promote the new version to all runs", RolloutState.PROMOTED
+    ),
+    _decision("abort", "K", "stop: abort; the old version gets all runs", RolloutState.WITHDRAWN),
+    change(
+        "rollout.retry",
+        "Q",
+        "retry the calls that failed on the withdrawn version",
+        Danger.MODERATE,
+        Effect(command("errors retry --ran-by"), _retry, "retry", preview=_retry_preview),
+        _is_withdrawn,
+    ),
+)

@@ -22,10 +22,10 @@ from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.calls.paths import Hop, hops, whole
 from flowctl.services.control import Control
-from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.actions import Action
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.targets import Target, line
-from flowctl.tui.core.view import opens
+from flowctl.tui.core.view import look
 from flowctl.tui.core.view_history import ViewLocation
 
 
@@ -41,24 +41,13 @@ class RunSnapshot(GraphSnapshot):
 class Path(GraphView):
     """Highlights the hops of a run; everything else is dimmed."""
 
-    view_name = "path"
-    summary = "One run on the graph: outcomes and durations"
-    needs_object = True
     period = 2.0
 
     @staticmethod
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
         return (
-            Action(
-                "look.path",
-                ("p",),
-                "show the run on the graph",
-                Group.LOOK,
-                "object",
-                frozenset({"call", "run", "approval"}),
-                handler=opens("path"),
-            ),
+            look("path", "p", "show the run on the graph", frozenset({"call", "run", "approval"})),
         )
 
     def __init__(self, location: ViewLocation) -> None:
@@ -142,7 +131,7 @@ class Path(GraphView):
     def heading(self) -> list[Span]:
         """Show the totals of the run and the selected hop."""
         if not isinstance(self.seen, RunSnapshot):
-            return [Span(self.summary)]
+            return [Span(self.description)]
         run = Span(f"run {self.seen.run.state.id[:12]}", Tone.STRONG)
         totals = Span(f"  {whole(self.seen.cards[True])}")
         selection = self._selection(self.seen.sketch.graph)

@@ -17,6 +17,7 @@ from flowctl.output.render.basics.listing import board
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services.access import contexts
 from flowctl.tui.core.background_reads import FeedReading, Link, PeriodicReader, ThreadPool
+from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.view_history import ViewLocation
 
@@ -24,9 +25,6 @@ from flowctl.tui.core.view_history import ViewLocation
 class Clusters(ListView):
     """A row for each context; Enter switches to it."""
 
-    view_name = "clusters"
-    aliases = ("contexts",)
-    summary = "All clusters: connection, problems, waiting messages"
     empty_text = "no contexts; `flowctl context add NAME` adds one"
     kind = "cluster"
     keeps_data = False
@@ -52,7 +50,7 @@ class Clusters(ListView):
         try:
             known = contexts.list_contexts(cockpit.settings)
         except FlowError as error:
-            self.main_screen.show_message(f"{error.message}; {error.remedy}", Tone.BAD)
+            self.main_screen.show_message(sentence(error), Tone.BAD)
             return
         self._locations = {context.name: contexts.place(context) for context in known}
         for name in self._locations:
