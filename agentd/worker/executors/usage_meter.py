@@ -166,6 +166,7 @@ class UsageMeter:
         began = time.thread_time()
         programs = descendant_usage(self._pid, now) if self._pid else {}
         has_programs = bool(programs or self._programs)
+        has_older_programs = not self._programs.keys().isdisjoint(programs)
         is_alone = bool(calls and not self._is_shared)
         is_long = is_alone and (is_last or now - calls[0].started >= _LONG)
 
@@ -176,7 +177,8 @@ class UsageMeter:
         # Otherwise the reports are complete, and a sample might show a later call than the first.
         if self._pid and (self._is_shared or is_long or has_programs):
             seconds = sum(map(procfs.cpu_seconds, [self._pid, *programs]))
-            shares = of_running if is_long and not has_programs else by_time
+            # Ended calls have reported their time, but not that of programs that they have left.
+            shares = of_running if is_alone and not has_older_programs else by_time
             self._unassigned.append(_Sample(now, seconds, procfs.memory(self._pid), shares))
             self._forget_lost_cpu(seconds)
 

@@ -75,7 +75,7 @@ def _share_percent(task: TaskLoad) -> float | None:
 def _usage(task: TaskLoad, text: str, *, is_estimated: bool) -> str:
     if task.cpu_seconds is None:
         return "?" if task.p50 or task.share else NOTHING
-    return f"~{text}" if is_estimated else text
+    return f"~{text}" if is_estimated and not text.startswith("<") else text
 
 
 def _cpu(task: TaskLoad) -> str:
