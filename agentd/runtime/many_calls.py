@@ -173,7 +173,7 @@ class ManyCalls:
     def _leave(self, call: RunningCall, outcome: Outcome | dict[str, Any]) -> None:
         """End a call whose function has ended."""
         if self._meters:
-            self._meters.end()
+            self._meters.end(call.started)
         if call.error and (call.programs or call.has_background_work()):
             _in_background(partial(self._end_with_leftovers, call, outcome))
         else:

@@ -21,6 +21,9 @@ from .wire import Wire
 
 _RUNNING_INTERVAL = 0.3
 """Seconds between two readings of the threads whose calls have not ended."""
+_LONG_WORK = 0.01
+_SHORT_WORK_INTERVAL = 0.05
+"""Seconds between two readings of a thread whose calls are shorter than `_LONG_WORK`."""
 
 
 class _ThreadMeter:
@@ -93,10 +96,12 @@ class ThreadMeters:
         if socket != meter.socket:
             meter.read(socket)
 
-    def end(self) -> None:
+    def end(self, started: float) -> None:
         """Count the work of the present thread that has ended, unless that can wait."""
         meter = getattr(self._own, "meter", None)
-        if meter and time.perf_counter() - meter.read_at >= READ_INTERVAL:
+        now = time.perf_counter()
+        interval = READ_INTERVAL if now - started >= _LONG_WORK else _SHORT_WORK_INTERVAL
+        if meter and now - meter.read_at >= interval:
             meter.read(meter.socket)
 
     def measured(self, function: Callable[..., Any]) -> Callable[..., Any]:
@@ -107,10 +112,11 @@ class ThreadMeters:
 
         def run(*args: Any, **kwargs: Any) -> Any:
             self.begin(call.socket)
+            started = time.perf_counter()
             try:
                 return function(*args, **kwargs)
             finally:
-                self.end()
+                self.end(started)
 
         return run
 

@@ -136,7 +136,7 @@ class UsageMeter:
         if not (calls or self._busy or self._unassigned):
             return
 
-        is_needed = self._is_shared or self._programs or (calls and now - calls[0].started >= _LONG)
+        is_needed = self._programs or (calls and now - calls[0].started >= _LONG)
         is_overdue = now - self._sampled_at >= _QUIET_INTERVAL
         if (is_needed or is_overdue) and now >= self._rested_at:
             self._sample(now, calls)
