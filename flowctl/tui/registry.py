@@ -18,10 +18,10 @@ from flowctl.features.editor.views.settings_editor import SettingsEditor
 from flowctl.features.editor.views.trial_runner import TrialRunner
 from flowctl.features.graph.views.drafted_view import DraftedView
 from flowctl.features.graph.views.graph import Graph
-from flowctl.features.monitoring.views.bottlenecks import show_bottleneck
+from flowctl.features.monitoring.views.bottlenecks import bottleneck_action
 from flowctl.tui.commands.command_line import CommandLine
 from flowctl.tui.commands.helping import TABS
-from flowctl.tui.commands.navigation import LIMITED, Navigation
+from flowctl.tui.commands.navigation import Navigation
 from flowctl.tui.commands.operations import CHANGES
 from flowctl.tui.commands.split_view import SplitView
 from flowctl.tui.core import dashboard
@@ -140,15 +140,7 @@ LISTS = (
     _filter("list.faults", "F", "show only objects with problems", lambda view: view.do_faults()),
     _move("list.next-fault", "n", "next problem", lambda view: view.do_fault(1)),
     _move("list.last-fault", "N", "previous problem", lambda view: view.do_fault(-1)),
-    Action(
-        "list.limit",
-        ("b",),
-        "bottleneck: show what limits the network",
-        Group.LOOK,
-        "list",
-        LIMITED,
-        handler=on(Navigation, show_bottleneck),
-    ),
+    bottleneck_action("list"),
     _mark("mark.one", "space", "mark the row and move down", lambda view: view.do_mark()),
     _mark(
         "mark.range",

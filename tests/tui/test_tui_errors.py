@@ -77,6 +77,21 @@ def test_all_failures_of_a_group_are_retried(failed: Home) -> None:
 
 
 @pytest.mark.slow
+def test_a_typed_retry_runs_only_after_a_confirmation(failed: Home) -> None:
+    async def play(screen: Screen) -> None:
+        screen.main_screen.run_command("errors retry --type KeyError")
+        await screen.until_shows("runs functions again")
+        await screen.press("n")
+        assert screen.main_screen.view.view_name == "overview"
+
+        screen.main_screen.run_command("errors retry --type KeyError")
+        await screen.press("y")
+        assert screen.main_screen.view.command() == "flowctl errors retry --type KeyError"
+
+    failed.play(play)
+
+
+@pytest.mark.slow
 def test_calls_of_cancelled_runs_are_not_retried_with_their_group(failed: Home) -> None:
     cancellations.request_run(failed.control, f"{1:032x}")
 

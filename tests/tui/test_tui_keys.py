@@ -1,12 +1,14 @@
 """The registry: no clash, plain keys for everything, nothing that changes on a harmless key."""
 
 import re
+import shlex
 
 import pytest
 
 from flowctl.features.graph.views.graph import Graph
 from flowctl.output.render.basics.kinds import KINDS
 from flowctl.services.operations import Danger
+from flowctl.tui.commands import commands
 from flowctl.tui.core import confirmation, keymap
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.targets import Target
@@ -97,6 +99,32 @@ def test_plain_keys_are_enough(preset: str) -> None:
         assert not keymap.NEVER.intersection(bound), action.id
         plain = [key for key in bound if len(key) == 1 or named.fullmatch(key)]
         assert plain or not bound, f"{action.id} needs {bound}"
+
+
+def test_the_typed_command_of_a_repetition_asks_too() -> None:
+    repeating = {"retry", "requeue", "replay", "again", "fire", "backfill"}
+    effects = [a.effect for a in REGISTRY if a.effect and a.effect.verb in repeating]
+    assert {effect.verb for effect in effects} == repeating
+
+    for effect in effects:
+        command = effect.command(Target("call", "parse.do", "", {"queue": "parse.do.dead"}), "1")
+        words = [word for word in shlex.split(command)[1:] if word != "-y"]
+        assert commands.needs_confirmation(words), command
+        assert not commands.needs_confirmation([*words, "-y"])
+
+    assert not commands.needs_confirmation(["errors", "ls"])
+
+
+@pytest.mark.slow
+def test_a_change_without_a_key_is_a_command_for_the_selection(home: Home) -> None:
+    async def play(screen: Screen) -> None:
+        names = screen.main_screen.command_line.command_names
+        for action in REGISTRY:
+            if action.effect and not action.keys:
+                verb = action.effect.verb
+                assert commands.parse(verb, names) == commands.ChangeCommand(verb), action.id
+
+    home.play(play)
 
 
 def test_a_change_with_a_preview_asks_first() -> None:

@@ -15,6 +15,7 @@ from flowctl.base.text.formatting import with_article
 from flowctl.errors import Denied, FlowError, InvalidInput
 from flowctl.model.addresses import Address, split_address, split_name
 from flowctl.output.presenters.kinds import names as names_of
+from flowctl.output.render.basics.lines import line as text_line
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services.access import contexts
 from flowctl.services.control import Control
@@ -25,6 +26,7 @@ from flowctl.tui.commands.helping import every_key, object_options, option_lines
 from flowctl.tui.commands.navigation import Navigation
 from flowctl.tui.core import keymap
 from flowctl.tui.core.actions import Action
+from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.programs import Execution, shell
 from flowctl.tui.core.screen_protocols import CommandScreen
 from flowctl.tui.core.targets import Target, line
@@ -149,10 +151,6 @@ class CommandLine:
         self._read_names()
         switch_context.choose(self._screen, lambda: self._names.of("network"))
 
-    def do_export(self) -> None:
-        """Write the view to a file."""
-        self._write_to("")
-
     def do_prompt(self) -> None:
         """Open the prompt for a command."""
         screen = self._screen
@@ -190,7 +188,7 @@ class CommandLine:
         try:
             act()
         except FlowError as error:
-            self._screen.show_message(f"{error.message}; {error.remedy}".rstrip("; "), Tone.WARN)
+            self._screen.show_message(sentence(error), Tone.WARN)
 
     def _carry_out(self, meaning: commands.Meaning) -> None:
         navigation = self._navigation
@@ -208,7 +206,18 @@ class CommandLine:
             case commands.CockpitCommand(word, rest):
                 self._own(word, rest)
             case commands.Shell(words):
-                self._execute(words)
+                self._confirm_or_execute(words)
+
+    def _confirm_or_execute(self, words: Sequence[str]) -> None:
+        if not commands.needs_confirmation(words):
+            self._execute(words)
+            return
+
+        screen = self._screen
+        question = [text_line(("This command runs functions again.", Tone.STRONG))]
+        execute = partial(self._attempt, partial(self._execute, words))
+        shown = screen.in_shell(line("flowctl", *words))
+        screen.confirm(question, execute, screen.cockpit.guard, commands=[shown])
 
     def _execute(self, words: Sequence[str]) -> None:
         """Run a command of flowctl and show its output."""
@@ -279,7 +288,7 @@ class CommandLine:
             "theme": lambda: self._theme(rest),
             "readonly": self._only_look,
             "reload": self._reload,
-            "write": lambda: self._write_to(rest),
+            "write": lambda: self.do_export(rest),
             "keymap": self._show_keymap,
             "tour": self._screen.begin_tour,
         }[word]()
@@ -309,7 +318,7 @@ class CommandLine:
         else:
             self.do_context()
 
-    def _write_to(self, name: str) -> None:
+    def do_export(self, name: str = "") -> None:
         """Write the view to a file; ask for the name if it is empty."""
         if name:
             # The prompt is still on the screen, and must not be in the picture.

@@ -96,6 +96,9 @@ SUBCOMMANDS = {
 """The subcommands of those commands that share their name with a view."""
 COMMANDS_WITH_ARGUMENTS = frozenset({"call", "copy", "rename", "restore", "top", "wait"})
 """Commands whose arguments are never a network."""
+_REPEATING = ("replay", "errors retry", "queue retry", "schedule fire", "schedule backfill")
+"""Commands of flowctl that run a function again."""
+_WITHOUT_QUESTION = frozenset({"-y", "--yes", "--dry-run", "-h", "--help"})
 _WITH_DATA = re.compile(
     r"""((?:call|send)\s+(?:'[^']*'|"[^"]*"|[^\s'"-]\S*))\s+([{\["].*)""", re.DOTALL
 )
@@ -127,6 +130,14 @@ def is_act(meaning: Meaning) -> bool:
     """Return whether a line changes more than what the screen shows."""
     writes = isinstance(meaning, CockpitCommand) and meaning.name == "write"
     return writes or isinstance(meaning, ChangeCommand | Shell)
+
+
+def needs_confirmation(words: Sequence[str]) -> bool:
+    """Return whether a command of flowctl runs a function again, and has no `-y`."""
+    repeats = any(
+        name[0] == words[0] and {*name} <= {*words} for name in map(str.split, _REPEATING)
+    )
+    return repeats and _WITHOUT_QUESTION.isdisjoint(words)
 
 
 def needs_cursor(meaning: Meaning) -> bool:

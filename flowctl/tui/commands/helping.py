@@ -50,10 +50,11 @@ def help_lines(
 ) -> list[Line]:
     """Return the keys of a view by section; disabled actions are dimmed, with the reason."""
 
-    def rank(action: Action) -> tuple[int, str, int]:
+    def rank(action: Action) -> tuple[int, str, bool, int]:
         group = str(action.group)
         position = _position(action.id.removeprefix("view.")) if group == Group.VIEWS else 0
-        return (_ORDER.index(group) if group in _ORDER else len(_ORDER), group, position)
+        section = _ORDER.index(group) if group in _ORDER else len(_ORDER)
+        return section, group, action.id == "menu", position
 
     keymap = keymap.among(actions)
     words = view.main_screen.words
@@ -250,7 +251,8 @@ def view_options(screen: PartScreen, text: str) -> dict[str, Option]:
         action = cockpit.registry.get(f"view.{tab.name}")
         key = keymap.key_label(action) if action else ""
         name = view_name(tab.name, screen.words)
-        together = [view_name(t.name, screen.words) for t in listed if t.view == tab.view]
+        offered = (t for t in listed if t.view == tab.view and t.is_offered(screen.words))
+        together = [view_name(other.name, screen.words) for other in offered]
         names_tabs = len(together) > 1 and not text
         description = " · ".join(together) if names_tabs else worded(tab.summary, screen.words)
 

@@ -30,8 +30,6 @@ INTO = {
     "run": "trace",
 }
 """The view that Enter opens, by kind; `describe` for any other."""
-LIMITED = frozenset({"network", "processor", "socket", "plug", "worker", "deployment"})
-"""Kinds of objects for which a bottleneck can be shown."""
 _KEPT = 4
 """The number of views whose last data is kept."""
 _SEARCHED = frozenset({"text", "picture"})

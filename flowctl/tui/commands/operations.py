@@ -82,6 +82,14 @@ def _change(
     return change(name, key, summary, operation.danger, effect, when, operation.kinds)
 
 
+def _reports(outcome: str) -> Report:
+    return lambda _control, target, _result: f"{target.kind} {target.address} {outcome}"
+
+
+def _restarted_message(_control: Control, target: Target, _processor: Processor) -> str:
+    return f"{target.address}: restart requested"
+
+
 def _progress_message(control: Control, _target: Target, processor: Processor) -> str:
     progress = health.check_progress(control, processor.network, processor.name)
     return address_prefix(processor.network) + progress.sentence
@@ -97,14 +105,6 @@ def _address_message(_control: Control, target: Target, path: str) -> str:
 
 def _scaled_message(_control: Control, target: Target, processor: Processor) -> str:
     return f"{target.address} scaled to concurrency {processor.spec.concurrency:,}"
-
-
-def _restarted_message(_control: Control, target: Target, _processor: Processor) -> str:
-    return f"{target.address}: restart requested"
-
-
-def _renamed_message(_control: Control, target: Target, _network: str) -> str:
-    return f"{target.kind} {target.address} renamed"
 
 
 def _renamed_network_message(_control: Control, target: Target, notes: str) -> str:
@@ -151,14 +151,6 @@ def _agent_message(_control: Control, _target: Target, agent: Agent) -> str:
 def _evacuated_message(control: Control, _target: Target, agent: Agent) -> str:
     sentences = fleet.describe_effect(agent), drains.describe_left_files(control, agent)
     return "; ".join(filter(None, sentences))
-
-
-def _forgotten_message(_control: Control, target: Target, _result: None) -> str:
-    return f"agent {target.name} forgotten"
-
-
-def _deleted_message(_control: Control, target: Target, _result: None) -> str:
-    return f"{target.kind} {target.address} deleted"
 
 
 def _deletion_warnings(control: Control, target: Target) -> list[Line]:
@@ -258,13 +250,13 @@ CHANGES = (
         "processor.stop", "K", "stop the workers; queues keep their messages", _progress_message
     ),
     _change(
-        "processor.delete", "D", "delete the processor, its sockets and plugs", _deleted_message
+        "processor.delete", "D", "delete the processor, its sockets and plugs", _reports("deleted")
     ),
     _change(
         "processor.rename",
         "M",
         "move to a new name, with the waiting messages: rename",
-        _renamed_message,
+        _reports("renamed"),
         argument="new name",
     ),
     _change(
@@ -290,8 +282,8 @@ CHANGES = (
         when=_may_be_webhook,
         warning=lambda _target: "its senders get 404 until they use the new address",
     ),
-    _change("socket.delete", "D", "delete the socket and its plugs", _deleted_message),
-    _change("plug.delete", "D", "delete the plug", _deleted_message),
+    _change("socket.delete", "D", "delete the socket and its plugs", _reports("deleted")),
+    _change("plug.delete", "D", "delete the plug", _reports("deleted")),
     _change("network.pause", "P", "pause the running processors", _all_requested("pause")),
     _change("network.start", "", "start all processors", _all_requested("start")),
     _change(
@@ -324,7 +316,7 @@ CHANGES = (
         "network.delete",
         "D",
         "delete the network and everything in it",
-        _deleted_message,
+        _reports("deleted"),
         preview=_deletion_warnings,
     ),
     _change(
@@ -373,7 +365,7 @@ CHANGES = (
     ),
     _change("agent.stop", "K", "stop the agent and its workers", _agent_message),
     _change(
-        "agent.forget", "D", "delete: forget an agent that no longer exists", _forgotten_message
+        "agent.forget", "D", "delete: forget an agent that no longer exists", _reports("forgotten")
     ),
     _change(
         "worker.kill", "K", "stop: kill the worker; its agent starts a new one", _killed_message

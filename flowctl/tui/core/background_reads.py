@@ -71,8 +71,8 @@ _LINKS: dict[type[FlowError], Link] = {NotFound: Link.GONE}
 class Job:
     """A function to run once in a thread."""
 
-    act: Callable[[Control], None]
-    on_error: Callable[[FlowError], None]
+    act: Callable[[Control], object]
+    on_error: Callable[[FlowError], object]
     """Called with the error if `act` failed, or the database or the broker could not be opened."""
     done: Callable[[], None]
     """Always called last."""
@@ -133,8 +133,8 @@ class ThreadPool:
 
     def submit(
         self,
-        job: Callable[[Control], None],
-        on_error: Callable[[FlowError], None] = lambda _error: None,
+        job: Callable[[Control], object],
+        on_error: Callable[[FlowError], object] = lambda _error: None,
     ) -> None:
         """Run a job immediately; `on_error` is called if it fails."""
         with self._lock:
@@ -172,7 +172,11 @@ class PeriodicReader:
     """Reads periodically until it is stopped; `deliver` is called in a thread of the pool."""
 
     def __init__(
-        self, threads: ThreadPool, read: Read, period: float, deliver: Callable[[FeedReading], None]
+        self,
+        threads: ThreadPool,
+        read: Read,
+        period: float,
+        deliver: Callable[[FeedReading], object],
     ) -> None:
         self.read = read
         """May be replaced at any time; the next read uses the new one."""

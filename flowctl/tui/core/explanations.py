@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from datetime import datetime, timedelta
+from functools import partial
 from typing import NamedTuple
 
 from flowctl.model.calls.call_queries import CallFilter
@@ -16,7 +17,7 @@ from flowctl.model.calls.causes import Explanation
 from flowctl.services.calls import failures
 from flowctl.services.calls.failures import ErrorKind
 from flowctl.services.control import Control
-from flowctl.tui.core.background_reads import FeedReading, read_once
+from flowctl.tui.core.background_reads import FeedReading
 from flowctl.tui.core.selector_terms import Selectors
 from flowctl.tui.core.view import View
 
@@ -82,13 +83,7 @@ class Explanations:
             within = selectors.applied(control, CallFilter())
             return failures.explain_kind(control, due.kind, due.message, within)
 
-        def deliver(reading: FeedReading) -> None:
-            self._view.call_later(self._take, due, selectors, reading)
-
-        def job(control: Control) -> None:
-            deliver(read_once(control, read, FeedReading()))
-
-        screen.threads.submit(job, lambda error: deliver(FeedReading(error=error)))
+        self._view.read_aside(read, partial(self._take, due, selectors))
 
     def _is_due(self, error: ShownError, now: datetime) -> bool:
         if (known := self._known.get(error.kind)) is None:

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from flowctl.errors import FlowError, NotFound
-from flowctl.services.control import Control
-from flowctl.tui.core.background_reads import FeedReading, Read, read_once
+from flowctl.tui.core.background_reads import FeedReading, Read
 from flowctl.tui.core.view import View
 
 QUIET = 10
@@ -60,16 +60,7 @@ class TileFeed:
         self._stamp = stamp
         self._age = 0
         self._running = object()
-        read = self.reader()
-        token = self._running
-
-        def deliver(reading: FeedReading) -> None:
-            view.call_later(self._take, token, reading)
-
-        def job(control: Control) -> None:
-            deliver(read_once(control, read, FeedReading()))
-
-        view.main_screen.threads.submit(job, lambda error: deliver(FeedReading(error=error)))
+        view.read_aside(self.reader(), partial(self._take, self._running))
 
     def _take(self, token: object, reading: FeedReading) -> None:
         if token is not self._running:

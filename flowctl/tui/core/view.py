@@ -8,7 +8,7 @@ Methods named `do_…` are the handlers of keys.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any, ClassVar, cast
 
@@ -20,7 +20,14 @@ from flowctl.output.render.basics.boxes import box, centered, inside, with_scrol
 from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.core.actions import Action, Binder, Group, Handler, on, worded
-from flowctl.tui.core.background_reads import FeedReading, Link, PeriodicReader, Read, is_outage
+from flowctl.tui.core.background_reads import (
+    FeedReading,
+    Link,
+    PeriodicReader,
+    Read,
+    is_outage,
+    read_once,
+)
 from flowctl.tui.core.bars import span_at
 from flowctl.tui.core.protocols import ViewScreen
 from flowctl.tui.core.targets import Target
@@ -126,7 +133,8 @@ class View(Widget, inherit_bindings=False):
 
         def fits(tab: ViewTab) -> bool:
             if about is None:
-                return not tab.needs_object
+                is_offered = tab.name == self.view_name or tab.is_offered(self.main_screen.words)
+                return is_offered and not tab.needs_object
 
             look = cockpit.registry.get(f"look.{tab.name}")
             return look is not None and look.applies(about.kind) and about.kind != "message"
@@ -327,6 +335,13 @@ class View(Widget, inherit_bindings=False):
     def _deliver(self, reading: FeedReading) -> None:
         """Pass a reading to the thread of the screen."""
         self.post_message(View.Fresh(reading))
+
+    def read_aside(self, read: Read, take: Callable[[FeedReading], None]) -> None:
+        """Read other data once, in a thread; `take` runs in the thread of the screen."""
+        self.main_screen.threads.submit(
+            lambda control: self.call_later(take, read_once(control, read, FeedReading())),
+            lambda error: self.call_later(take, FeedReading(error=error)),
+        )
 
     def on_unmount(self) -> None:
         """Stop reading."""

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from enum import Enum, auto
 from typing import Any
 
+from flowctl.model.networks.words import OF_RECIPES, Words
 from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.tones import Tone
 
@@ -47,6 +48,10 @@ class ViewTab:
     def needs_object(self) -> bool:
         """Whether it can be opened only for an object."""
         return self.about is About.ALWAYS
+
+    def is_offered(self, words: Words) -> bool:
+        """Return whether titles and the menu name it; apps have no sockets or plugs."""
+        return words == OF_RECIPES or self.name not in ("sockets", "plugs")
 
     @property
     def scopes(self) -> frozenset[str]:

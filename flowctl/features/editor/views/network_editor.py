@@ -271,14 +271,14 @@ class NetworkEditor:
     def do_delete_drafted(self) -> None:
         """Delete the marked processors or the selected object in the draft."""
         marked = [Target("processor", name) for name in sorted(self.view.marked)]
-        targets = [target for target in marked or self.view.targets() if target.kind in _DELETE]
+        targets = [target for target in marked or self.view.targets() if target.kind in DELETIONS]
         if not targets:
             self._screen.show_message("nothing is selected", Tone.WARN)
             return
 
         def change(spec: NetworkSpec) -> NetworkSpec:
             for target in targets:
-                spec = _DELETE[target.kind](target.name)(spec)
+                spec = DELETIONS[target.kind](target.name)(spec)
             return spec
 
         def delete() -> None:
@@ -383,7 +383,7 @@ class NetworkEditor:
         self._screen.trials.pop(applied.network, None)
 
 
-_DELETE: dict[str, Callable[[str], Edit]] = {
+DELETIONS: dict[str, Callable[[str], Edit]] = {
     "processor": network_edits.without_processor,
     "socket": network_edits.without_socket,
     "plug": network_edits.without_plug,

@@ -17,7 +17,7 @@ from flowctl.features.editor.rules import form
 from flowctl.features.editor.rules.form import Field, Setting
 from flowctl.features.editor.rules.form_document import Path
 from flowctl.features.editor.views.form import Form
-from flowctl.features.editor.views.network_editor import NetworkEditor
+from flowctl.features.editor.views.network_editor import DELETIONS, NetworkEditor
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.model.networks.flow import NetworkSpec, Source, SourceKind
 from flowctl.services.daemons.host_limits import usable_cores
@@ -28,11 +28,6 @@ from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.code_panel import Page
 
-_DELETE: dict[str, Callable[[str], Edit]] = {
-    "processor": network_edits.without_processor,
-    "socket": network_edits.without_socket,
-    "plug": network_edits.without_plug,
-}
 """How to delete the objects that others refer to."""
 
 
@@ -125,8 +120,8 @@ class DraftSettings:
         setting = form.set_text(before, path, field, text, self._waiting)
         kind, name, rest = form.object_at(setting.path)
         is_deleted = setting.value is UNSET and not rest and bool(form.fields(before, setting.path))
-        if is_deleted and kind in _DELETE:
-            self._editor.edit(self._network, f"delete {name}", _DELETE[kind](name))
+        if is_deleted and kind in DELETIONS:
+            self._editor.edit(self._network, f"delete {name}", DELETIONS[kind](name))
             return path
         self.apply(setting)
         if field.is_new and setting.value == {}:

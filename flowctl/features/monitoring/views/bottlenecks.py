@@ -8,11 +8,21 @@ from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.networks import networks
 from flowctl.tui.commands.navigation import Navigation
+from flowctl.tui.core.actions import Action, Binder, Group
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
 
+_LIMITED = frozenset({"network", "processor", "socket", "plug", "worker", "deployment"})
+"""Kinds of objects for which a bottleneck can be shown."""
 
-def show_bottleneck(navigation: Navigation) -> None:
+
+def bottleneck_action(scope: str) -> Action:
+    """Return the action for the views of a scope."""
+    bind = Binder(Navigation, Group.LOOK, scope)
+    return bind(f"{scope}.limit", "b", "bottleneck: show what limits the network", _show, _LIMITED)
+
+
+def _show(navigation: Navigation) -> None:
     """Open the graph of the selected object's network at the processor that limits it."""
     screen = navigation.screen
     target = screen.view.target()

@@ -8,8 +8,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import partial
 
-from textual.message import Message
-
 from flowctl.errors import FlowError
 from flowctl.features.monitoring.services import overview
 from flowctl.features.monitoring.text.clusters import Cluster, clusters
@@ -28,14 +26,6 @@ class Clusters(ListView):
     empty_text = "no contexts; `flowctl context add NAME` adds one"
     kind = "cluster"
     keeps_data = False
-
-    class OverviewRead(Message, bubble=False):
-        """The overview of a cluster was read, or failed to be read."""
-
-        def __init__(self, cluster: str, reading: FeedReading) -> None:
-            super().__init__()
-            self.cluster = cluster
-            self.reading = reading
 
     def __init__(self, location: ViewLocation) -> None:
         super().__init__(location)
@@ -65,20 +55,14 @@ class Clusters(ListView):
             self._readings[name] = FeedReading(error=error)
             return
         self._pools.append(threads)
-        self._feeds.append(
-            PeriodicReader(threads, overview.read, 2.0, partial(self._deliver_of, name))
-        )
+        deliver = partial(self.call_later, self._take, name)
+        self._feeds.append(PeriodicReader(threads, overview.read, 2.0, deliver))
 
-    def _deliver_of(self, name: str, reading: FeedReading) -> None:
-        """Pass a reading to the thread of the screen."""
-        self.post_message(self.OverviewRead(name, reading))
-
-    def on_clusters_overview_read(self, event: OverviewRead) -> None:
+    def _take(self, cluster: str, now: FeedReading) -> None:
         """Show a new reading; the last known values stay if a cluster is lost."""
-        before = self._readings[event.cluster]
-        now = event.reading
+        before = self._readings[cluster]
         kept = now if now.value is not None else FeedReading(before.value, before.at, now.error)
-        self._readings[event.cluster] = kept
+        self._readings[cluster] = kept
         self._draw()
 
     def _draw(self) -> None:

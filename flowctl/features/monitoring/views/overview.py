@@ -15,7 +15,7 @@ from flowctl.features.monitoring.services import metrics, notable_runs, overview
 from flowctl.features.monitoring.services.flow_graphs import group_by
 from flowctl.features.monitoring.text import overview as panels
 from flowctl.features.monitoring.text import overview_runs
-from flowctl.features.monitoring.views.bottlenecks import show_bottleneck
+from flowctl.features.monitoring.views.bottlenecks import bottleneck_action
 from flowctl.features.monitoring.views.outline import Outline
 from flowctl.model.cluster.charts import Chart
 from flowctl.model.networks.words import OF_RECIPES, words_for
@@ -26,8 +26,7 @@ from flowctl.output.render.basics.boxes import centered
 from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.tui.commands.navigation import LIMITED, Navigation
-from flowctl.tui.core.actions import Action, Binder, Group, on
+from flowctl.tui.core.actions import Action, Binder, Group
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.dashboard import Dashboard, Tile, columns, rows
 from flowctl.tui.core.targets import Target, line
@@ -73,15 +72,7 @@ class OverviewView(Dashboard):
             *moves("outline", Group.MOVE, "first item", "last item"),
             move("outline.next-fault", "n", "next problem", lambda view: view.do_fault(1)),
             move("outline.last-fault", "N", "previous problem", lambda view: view.do_fault(-1)),
-            Action(
-                "outline.limit",
-                ("b",),
-                "bottleneck: show what limits the network",
-                Group.LOOK,
-                "outline",
-                LIMITED,
-                handler=on(Navigation, show_bottleneck),
-            ),
+            bottleneck_action("outline"),
         )
 
     def __init__(self, location: ViewLocation) -> None:
