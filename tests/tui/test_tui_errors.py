@@ -8,6 +8,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import cancellations, failed_calls
 from flowctl.services.queues import queues
+from flowctl.tui.app import CockpitOptions
 from flowctl.tui.widgets.textual_internals import cells
 from tests.support import stores
 from tests.support.screen import Home, Screen
@@ -88,7 +89,7 @@ def test_a_typed_retry_runs_only_after_a_confirmation(failed: Home) -> None:
         await screen.press("y")
         assert screen.main_screen.view.command() == "flowctl errors retry --type KeyError"
 
-    failed.play(play)
+    failed.play(play, wishes=CockpitOptions(shell={"errors": ""}))
 
 
 @pytest.mark.slow

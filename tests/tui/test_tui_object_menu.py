@@ -33,7 +33,7 @@ def test_all_actions_of_an_object_have_a_place_to_click(home: Home) -> None:
         await shown.until_shows("* marked")
         await click(shown, "mail", button=3)
         await shown.until_shows("Actions for processor mail")
-        await click(shown, "rename a processor")
+        await click(shown, "move a processor")
         await shown.until_shows("rename mail to: ")
 
     home.play(play, size=(120, 40))

@@ -388,6 +388,7 @@ DELETIONS: dict[str, Callable[[str], Edit]] = {
     "socket": network_edits.without_socket,
     "plug": network_edits.without_plug,
 }
+"""How to delete the objects that others refer to."""
 
 
 def _reason(error: FlowError) -> str:

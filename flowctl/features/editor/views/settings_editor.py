@@ -21,14 +21,10 @@ from flowctl.features.editor.views.network_editor import DELETIONS, NetworkEdito
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.model.networks.flow import NetworkSpec, Source, SourceKind
 from flowctl.services.daemons.host_limits import usable_cores
-from flowctl.services.networks import network_edits
-from flowctl.services.networks.network_edits import Edit
 from flowctl.tui.commands.editing import open_editor
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.code_panel import Page
-
-"""How to delete the objects that others refer to."""
 
 
 class SettingsEditor:
