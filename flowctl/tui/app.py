@@ -95,9 +95,11 @@ class Cockpit(App[None], inherit_bindings=False):
     ) -> None:
         environ = os.environ if environ is None else environ
         theme = choose(options.theme or settings.theme, environ)
+
         super().__init__(ansi_color=True)
         use_keyboard(self.driver_class)
         filter_controls(self)
+
         self.settings, self.options, self.environ = settings, options, environ
         self._first_paths = settings.paths
         self.clock = clock or SystemClock()
@@ -107,10 +109,12 @@ class Cockpit(App[None], inherit_bindings=False):
         """Whether the screen is updated every second; tests do it themselves."""
         self.session_readonly = options.readonly
         """Whether read-only mode is on until the end of the session."""
+
         encoding = sys.stdout.encoding or ""
         self.ascii = is_plain(environ, encoding) if options.ascii is None else options.ascii
         self.color_theme = THEMES[theme]
         self.alert_bell = options.bell
+
         history = Path(os.devnull) if self.is_remote else settings.paths.data / "ui-history"
         self.input_history = InputHistory(history)
         self.shell = options.shell
@@ -118,9 +122,11 @@ class Cockpit(App[None], inherit_bindings=False):
         self.views = {tab.name: tab for tab in VIEW_TABS if tab.name not in left_out}
         self.folder = Path(settings.paths.config).parent
         """The folder with the user's own settings."""
+
         self.user_config = self._load_user_config()
         self.threads = ThreadPool(opener or self._opener(settings))
         self._interrupts = 0.0
+
         for color_theme in THEMES.values():
             self.register_theme(color_theme.theme())
         self.theme = f"flowctl-{theme}"

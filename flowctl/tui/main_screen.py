@@ -78,10 +78,12 @@ class MainScreen(Screen[None], inherit_bindings=False):
         use_partial_compositor(self)
         self.history = History(first)
         self.panes, self.split_view = Panes(), SplitView()
+
         self.action_runner = ActionRunner(self)
         self.navigation = Navigation(self, self.action_runner)
         self.command_line = CommandLine(self, self.navigation, self.action_runner)
         self.plugin_runner = PluginRunner(self)
+
         self.network_editor = NetworkEditor(self, self.action_runner)
         self.processor_editor = ProcessorEditor(self, self.network_editor)
         self.settings_editor = SettingsEditor(self, self.network_editor)
@@ -89,6 +91,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
         self.add_menu = AddMenu(self, *editors)
         self.trial_runner = TrialRunner(self, self.network_editor)
         self.message_sender = MessageSender(self, self.network_editor, self.action_runner)
+
         self.parts = (
             self.navigation,
             self.action_runner,
@@ -106,12 +109,15 @@ class MainScreen(Screen[None], inherit_bindings=False):
             LibrarySaving(self, self.network_editor, self.action_runner),
         )
         """The receivers of handlers, beside the view and the screen."""
+
         self.alert_notifier, self.typeahead = AlertNotifier(self), TypeAhead(self)
         self.stage, self.drafts = ScaleStaging(), self._drafts()
         self.trials: dict[str, Trial] = {}
+
         self.top, self.bottom, self.message = Bar(id="top"), Bar(id="bottom"), Canvas(id="message")
         self.prompt, self.offers = Prompt(), Canvas(id="offers")
         self.message.over = self.offers.over = "bar"
+
         self._header: list[list[header.Label]] = []
         self._last_panel: Panel | None = None
         self.network, self._hides_bars = "", False

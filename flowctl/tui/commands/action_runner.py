@@ -75,12 +75,14 @@ class ActionRunner:
         if why := confirmation.refusal(action, action_state):
             self._screen.show_message(why, Tone.WARN)
             return
+
         effect = action.effect
         chosen = confirmation.applicable_targets(action, targets)
         assert effect is not None
         decide = partial(
             self._confirm_or_run, action, chosen, hidden, skipped=len(targets) - len(chosen)
         )
+
         if effect.argument and not argument:
             self._screen.open_prompt(
                 Question(
@@ -197,9 +199,12 @@ class ActionRunner:
         if why := confirmation.refusal(action, screen.action_state(targets, ())):
             screen.show_message(why, Tone.WARN)
             return
+
+        # Only now, so that refused changes stay staged.
         staged = screen.stage.take()
         screen.view.staged_changed()
         screen.repaint_bars()
+
         requests = [ActionRequest(action, change.target, str(change.desired)) for change in staged]
         if scaled_to_zero := [change.target for change in staged if change.desired == 0]:
             question = confirmation.question(

@@ -250,6 +250,7 @@ class CommandLine:
         actions_with_verb = [
             a for a in screen.cockpit.registry if a.effect and a.effect.verb == change.verb
         ]
+
         if not change.names:
             here = screen.view.target()
             fitting = [a for a in actions_with_verb if here and a.applies(here.kind)]
@@ -257,11 +258,13 @@ class CommandLine:
                 raise InvalidInput(f"{change.verb}: no object given", remedy=f"{change.verb} NAME")
             self._action_runner.start(fitting[0])
             return
+
         for kind, _name in change.names:
             fitting = [a for a in actions_with_verb if not kind or a.applies(kind)]
             if not fitting:
                 noun = with_article(screen.words.of(kind))
                 raise InvalidInput(f"{change.verb} does not apply to {noun}")
+
         kinds = {kind for kind, _ in change.names if kind}
         action = next(a for a in actions_with_verb if not kinds or a.applies(next(iter(kinds))))
         targets = [

@@ -283,6 +283,7 @@ def _change(
         has_network = any(is_kind(head) and kind_of(head) == "network" for head in heads)
         if has_network or "processor" not in command_names.verbs[verb]:
             return Shell(_split(text))
+
     if len(given) > 1 and is_kind(given[0]):
         given = [f"{given[0]}/{word}" for word in given[1:]]
     amounts = set[str]()
@@ -292,6 +293,7 @@ def _change(
         amounts.add(value if equals else "")
         head, slash, tail = name.partition("/")
         names.append((kind_of(head), tail) if slash and is_kind(head) else ("", name))
+
     if verb in ("pause", "resume") and any(
         _is_task(name, names_by_kind) and not kind for kind, name in names
     ):
@@ -299,6 +301,7 @@ def _change(
             (kind or ("socket" if _is_task(name, names_by_kind) else "processor"), name)
             for kind, name in names
         ]
+
     kinds = {kind for kind, _ in names if kind}
     if verb in command_names.shell and (
         kinds - command_names.verbs[verb] or len(kinds) > 1 or len(amounts) > 1
@@ -308,6 +311,7 @@ def _change(
         raise InvalidInput(
             f"{verb} takes one value for all names", remedy="enter one command for each value"
         )
+
     return ChangeCommand(verb, tuple(names), "".join(amounts))
 
 
@@ -327,6 +331,7 @@ def complete(
         return [word for word in command_names.all if word.startswith(head) and word != head][
             :limit
         ]
+
     is_view = head in command_names.views or (
         is_kind(head) and KINDS[kind_of(head)][0] in command_names.views
     )
@@ -334,10 +339,12 @@ def complete(
     if is_view and not has_subcommand and head not in command_names.looks | COMMANDS_WITH_ARGUMENTS:
         candidates = sorted([*names.get("network", ()), *SUBCOMMANDS.get(head, ()), "all"])
         return [f"{head} {name}" for name in candidates if name.startswith(rest) and name != rest]
+
     before, _, last = rest.rpartition(" ")
     stem = f"{head} {before} " if before else f"{head} "
     kinds = [OF_ONE_KIND[head]] if head in OF_ONE_KIND else _kinds(last, names)
     candidates = [name for kind in kinds for name in names.get(kind, ())]
+
     prefix, _, part = last.rpartition("/") if "/" in last else ("", "", last)
     lead = f"{prefix}/" if prefix else ""
     completions = [

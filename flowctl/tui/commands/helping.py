@@ -217,6 +217,7 @@ def object_options(screen: PartScreen, text: str) -> list[Option]:
 def _actions(screen: PartScreen, actions: Sequence[Action]) -> list[Option]:
     target = screen.view.target()
     keymap = screen.cockpit.keymap.among(screen.active())
+
     options: list[Option] = []
     for action in actions:
         if action.group is Group.VIEWS and action.id != "menu":
@@ -226,6 +227,7 @@ def _actions(screen: PartScreen, actions: Sequence[Action]) -> list[Option]:
             continue
         if action.when is not None and (target is None or not action.when(target)):
             continue
+
         key = keymap.key_label(action) if keymap.of(action) else ""
         command = action.effect.command(target, "N") if action.effect and target else ""
         shown = line(

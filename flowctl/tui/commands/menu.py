@@ -59,12 +59,14 @@ def _others(screen: CommandScreen) -> list[Option]:
     cockpit = screen.cockpit
     dead = ViewLocation("queues", filter="role=dead ready>0")
     readonly = "on until you quit" if cockpit.readonly else "off; Enter turns it on"
+
     key = {name: cockpit.key_label(name) for name in _ACTIONS}
     is_refused = cockpit.readonly or "queue.requeue" in cockpit.denied
     remedy = "" if is_refused else f"; {key['queue.requeue']} retries them"
     act = {name: partial(screen.run, cockpit.registry[name]) for name in _ACTIONS}
     # The command runs without a terminal, where `apply` does not prompt, with or without `-y`.
     apply = _option("", "apply", "apply a recipe", partial(_start_command, screen, "apply -y "))
+
     target = screen.view.target()
     selected = "the selected object"
     if target:  # the name of a socket names a task just as well
@@ -73,6 +75,7 @@ def _others(screen: CommandScreen) -> list[Option]:
             if target.kind == "socket"
             else f"{screen.words.of(target.kind)} {target.name}"
         )
+
     return [
         _option(
             key["actions"],

@@ -98,6 +98,7 @@ class SplitView(Widget, inherit_bindings=False):
         view = screen.view
         (width, height) = self.screen.size
         rows = self._list_height(height)
+
         # Views with the scope `pick` have a cursor on an object.
         has_room = "pick" in view.scopes and not isinstance(view, Dashboard)
         target = view.target() if rows or (self.chosen_view and has_room) else None
@@ -107,16 +108,20 @@ class SplitView(Widget, inherit_bindings=False):
         candidates = [self._location(target, name) for name in view_names] if target else []
         locations = [*dict.fromkeys(candidates)][:2]
         pending = (screen.threads, locations) if locations else None
+
         view.styles.height = rows if rows and locations else "1fr"
         layout = "horizontal" if self.chosen_view and width >= WIDE else "vertical"
         if (panes := self.parent) and getattr(panes.styles.layout, "name", "") != layout:
             panes.styles.layout = layout
+
+        # The views are replaced only after a pause, so that scrolling a list reads nothing.
         if pending != self._pending:
             self._pending = pending
             self.styles.display = "block" if pending else "none"
             if self._timer is not None:
                 self._timer.stop()
             self._timer = call_after(self, PAUSE, self._show)
+
         for beside in self.views:
             beside.paint_frame()
 

@@ -176,6 +176,7 @@ def hints(
     for action in actions:
         for key in keymap.of(action):
             bound.setdefault(key, []).append(action)
+
     labels: dict[str, str] = {}
     for action in (
         action_by_id[name] for name in dict.fromkeys([*first, *_HINTED]) if name in action_by_id
@@ -184,16 +185,19 @@ def hints(
             continue
         if not (key := keymap.key_label(action)) or not _is_useful(action, target):
             continue
+
         keys = keymap.of(action)
         # Of the actions that share a key, only the one that the key would run gets a hint.
         if keys and keymap.find(keys[0], bound[keys[0]], target) is not action:
             continue
+
         if action.id == "stage.more":
             key = f"{key} {keymap.key_label(action_by_id['stage.less'])}"
         sought = action.id == "prompt.filter" and bool(
             action_by_id.keys() & {"text.next", "trace.right"}
         )
         labels[key] = "search" if sought else (_HINTED | _HINTED_IF_FIRST)[action.id]
+
     return list(labels.items())
 
 

@@ -126,6 +126,7 @@ def question(
         line((action.description(words), Tone.DIM)),
         line(""),
     ]
+
     for target in targets[:SHOWN]:
         effect_warning = effect.warning(target) if effect else ""
         lines.append(
@@ -137,6 +138,7 @@ def question(
         )
     if len(targets) > SHOWN:
         lines.append(line(f"  and {len(targets) - SHOWN} more"))
+
     if warning := managed_warning(action, targets[0]):
         lines.append(line((warning, Tone.WARN)))
     return [*lines, *hidden_warning(len(hidden))]

@@ -210,6 +210,7 @@ class Dashboard(View):
             View.paint_frame(self)
             self.body.visible = True  # it is not displayed meanwhile
             return
+
         focused = None if self.is_beside else self.focused_tile
         frames = [
             (region, self._title(tile), tuple(tile.note), tile is focused, tile.body.extent)
@@ -219,6 +220,7 @@ class Dashboard(View):
         if frames == self._frame_state:
             return
         self._frame_state = frames
+
         spans: list[list[Span]] = [[] for _ in range(self.size.height)]
         ends = [0] * len(spans)
         for region, title, note, is_focused, (top, total) in frames:
@@ -227,6 +229,7 @@ class Dashboard(View):
             for y, line in zip(range(region.y, len(spans)), lines, strict=False):
                 spans[y] += [Span(" " * (region.x - ends[y])), *line.spans]
                 ends[y] = region.right
+
         self.frame.paint([Line(tuple(row)) for row in spans])
 
     def _title(self, tile: Tile) -> tuple[Span, ...]:

@@ -161,11 +161,13 @@ def _location_labels(state: State, room: int) -> list[Label]:
     cluster = [Label(name, tone, "context")] if state.cluster else []
     network = [Label(selection(state.network, state.noun), Tone.NAME, "context")]
     chosen = network if state.network else []
+
     *parents, here = [
         Label(crumb, Tone.PLAIN if up else Tone.STRONG, up or "")
         for up, crumb in reversed(list(enumerate(reversed(state.trail))))
     ]
     folded = [Label("…", Tone.DIM, 1)] if parents else []
+
     labels: list[Label] = []
     for start, crumbs in (
         (program, [*cluster, *network, *parents]),
@@ -177,4 +179,5 @@ def _location_labels(state: State, room: int) -> list[Label]:
         labels += [label for crumb in crumbs for label in (crumb, Label(" ▸ ", Tone.DIM))]
         if _size(labels) + size(here.text) <= room:
             break
+
     return [*labels, here._replace(text=one_line(here.text, max(1, room - _size(labels))))]

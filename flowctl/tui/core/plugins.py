@@ -155,6 +155,7 @@ def _plugin(source: Written, name: str, declaration: Any, views: frozenset[str])
     if not isinstance(declaration, dict):
         raise source.wrong([name], f"{name} must be a table", remedy=f"[{name}]")
     _check(source, name, declaration)
+
     ways = [way for way in _WAYS if declaration.get(way)]
     if len(ways) != 1:
         raise source.wrong(
@@ -166,11 +167,13 @@ def _plugin(source: Written, name: str, declaration: Any, views: frozenset[str])
             f"{name}: command must begin with a colon",
             remedy='command = ":queues /dead"',
         )
+
     run = tuple(declaration.get("run", ()))
     if not all(isinstance(word, str) for word in run):
         raise source.wrong([name, "run"], f"{name}: run is a list of words", remedy=_EXAMPLE)
     if declaration.get("terminal") and declaration.get("background"):
         raise source.wrong([name], f"{name}: terminal and background exclude each other")
+
     return Plugin(
         name=name,
         action=_action(source, name, declaration, views),

@@ -213,9 +213,11 @@ class Failures(DetailedList):
                     for group in groups
                     if group.socket.startswith(socket_prefix(selected.processor))
                 ]
+
             latest = {(g.network, g.name): g.latest for g in groups if g.latest}
             run_tags = tags.of_runs(control, {call.run_id for call in latest.values()})
             replayed = earlier_replays.of_calls(control, list(latest.values()))
+
             now = control.clock.now()
             listed = table(
                 groups, now, lambda g: explained((g.network, g.socket, g.type)), run_tags, replayed

@@ -146,21 +146,25 @@ class Logs(SearchableView):
         if value is self._piece:
             return
         self._piece = value
+
         if value.first:
             self.scroll.book.clear()
             self._meter = LineRateMeter()
             self.dropped = 0
             self._fresh = 0
             self._is_cut = False
+
         self._is_cut |= value.is_cut
         self._meter.add(value.at, value.came)
         self._lag = value.lag
         self._unread = value.unread
         self.dropped += value.dropped
         self._fresh = 0 if self.scroll.follow else self._fresh + len(value.lines)
+
         if value.lines or value.first:
             self.scroll.book.add(value.lines)
             self.scroll.lay_out()
+
         if value.first and self._former:
             self._former = False
             self.do_previous()

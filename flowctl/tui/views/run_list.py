@@ -391,6 +391,7 @@ class Runs(ListView):
         def read(control: Control) -> _Reading:
             now = control.clock.now()
             names = task_names.short_names(control, base.network)
+
             try:
                 run_filter = _run_filter(terms, selectors.applied(control, base), now)
                 page = _find(control, run_filter, search_word, names.values())
@@ -398,6 +399,7 @@ class Runs(ListView):
             except (InvalidInput, NotFound) as error:  # the user may still be typing
                 page = run_list.RunPage([], is_cut=False)
                 note = f"{error.message}; {error.remedy}".removesuffix("; ")
+
             runs = _by_start(page.runs)
             table = run_lists.runs(runs, now, width=width)
             call_ids = [call_id for run in runs for call_id in run_lists.calls_with_inputs(run)]

@@ -94,12 +94,14 @@ class SourceView(Browser):
             source = processor.spec.source
             if source.kind is not SourceKind.GIT:
                 raise InvalidInput(f"the code of {processor.name} is not in a git repository")
+
             running = commits.running_commits(
                 fleet.workers(control, processor.network, processor.name)
             )
             new = SourceReading(
                 Target("processor", processor.name, processor.network), source, running
             )
+
             if history and commit:
                 reusable = (
                     last if last and (last.commit, last.current) == (commit, new.current) else None
@@ -110,6 +112,7 @@ class SourceView(Browser):
                     else _texts(history, new.current, commit)
                 )
                 new = SourceReading(new.processor, source, running, commit, *texts)
+
             last = new
             return new
 

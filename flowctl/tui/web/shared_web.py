@@ -149,11 +149,13 @@ class SharedServer(PageServer):
         login: Login = request["login"]
         if sum(len(other.windows) for other in self._logins.values()) >= MOST_WINDOWS:
             raise web.HTTPServiceUnavailable(text=f"{MOST_WINDOWS} cockpits are open\n")
+
         window = web.WebSocketResponse(heartbeat=15)
         # A command given for the start runs once for each login.
         words = [*self._words, *(["--reopened"] if login.was_opened else [])]
         login.was_opened = True
         login.windows.add(window)
+
         cockpit = CockpitProcess(
             words,
             login.environment,
@@ -162,6 +164,7 @@ class SharedServer(PageServer):
             close=window.close,
             download_manager=self.download_manager,
         )
+
         try:
             await window.prepare(request)
             width, height = (

@@ -69,16 +69,19 @@ class CodePanel(Panel):
         self._remark = page.remark
         self.area = CodeArea(page.text, is_python=page.suffix == ".py")
         self._start = self.area.text
+
         self._is_used = False
         """Whether the user has pressed a key or pasted."""
         self._is_leaving = False
         """Whether the question about unsaved changes is shown."""
+
         self._keys: dict[str, tuple[str, Callable[[CodePanel], None]]] = {
             "ctrl+s": ("save", CodePanel.save),
             "escape": ("back", CodePanel._go_back),
             "ctrl+z": ("undo", lambda panel: panel.area.undo()),
             **{key: (label, act) for key, label, act in page.keys},
         }
+
         if page.remark:
             self._go(page.remark.line)
         elif page.selected:

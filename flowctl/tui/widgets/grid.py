@@ -36,10 +36,12 @@ class Grid(Scrollable):
         self.board = Board("")
         self.rows: tuple[Row, ...] = ()
         """The rows of `board` that match the filter, in order."""
+
         self.order = SortOrder()
         self.filter: Filter = EVERYTHING
         self.wide = self.faults = self.stale = False
         """Whether all columns are shown, only rows with problems, and outdated data (dimmed)."""
+
         self.at = self.top = 0
         """The indexes in `rows` of the cursor and of the first row on the screen."""
         self.marks: dict[str, Row] = {}
@@ -48,6 +50,7 @@ class Grid(Scrollable):
         """Key of a row to (key of a column, text) that is staged and not applied."""
         self.remembered = ""
         """Key of a row that the cursor moves to as soon as it exists."""
+
         self.empty_reason: Callable[[], str] = lambda: ""
         """Returns why there are no rows."""
         self._widths: dict[str, int] = {}

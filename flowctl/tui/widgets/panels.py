@@ -55,6 +55,7 @@ class Panel(Canvas):
             "g": -_FAR,
             "home": -_FAR,
         }
+
         if key in steps or character in steps:
             self.top += steps.get(key, steps.get(character or "", 0))
             self.draw()

@@ -162,6 +162,7 @@ class CodeEditor:
         is_git = source.kind is SourceKind.GIT
         is_local = not screen.cockpit.is_remote
         file = code_files.read(source) if is_local and not is_git else None
+
         choices: list[tuple[str, Callable[[], None]]] = []
         if is_git:
             origin_text = (
@@ -184,11 +185,13 @@ class CodeEditor:
                 f"the module {source.module} on the hosts of its workers. Edit it there, "
                 "then restart it."
             )
+
         if is_local and (is_git or file):
             choose = partial(self._processor_editor.choose_functions, network, spec)
             choices.append(("choose which functions are sockets", choose))
         if recipe:
             choices.append(("edit the recipe: source and settings", recipe))
+
         options: list[Option] = [
             (line(text), partial(self._network_editor.attempt, act)) for text, act in choices
         ]

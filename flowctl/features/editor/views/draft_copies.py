@@ -109,6 +109,7 @@ class DraftCopies:
         names = {chosen[0]: name} if name else free_names(chosen, taken)
         if clash := sorted(taken.intersection(names.values())):
             raise InvalidInput(f"processor {clash[0]} exists", remedy="choose another name")
+
         first = Item(names[chosen[0]])
         self._network_editor.edit(
             draft.network,
@@ -117,6 +118,7 @@ class DraftCopies:
             first,
             draft,
         )
+
         scheduled = [
             socket_name(names[spec.name], socket.name)
             for spec in source.processors

@@ -94,12 +94,14 @@ class PlugMenu:
         )
         if not plugs:
             raise Refused(f"{name} can be connected to nothing else", remedy="A adds a processor")
+
         needed = {}
         for target in {plug.target for plug in plugs if plug.argument}:
             end = ends.sockets[SocketName(target)]
             needed[target] = join_arguments(
                 end.socket, function_of(end.processor, end.socket, read)
             )
+
         return [
             (_plug_line(plug, needed.get(plug.target, ())), partial(self._connect, plug, ends))
             for plug in plugs

@@ -139,6 +139,7 @@ class DraftSettings:
         if not rest:
             description = f"{'delete' if settings[0].value is UNSET else 'add'} {kind} {name}"
         item = Item(name) if kind == "processor" and not rest else None
+
         try:
             self._editor.edit(
                 self._network, description, partial(self._apply_settings, settings), item
@@ -152,6 +153,7 @@ class DraftSettings:
             self._waiting = settings
             self.problem = str(replace(problem, path=place))
             return
+
         # A new object without settings may be left out of the recipe; it waits for its first one.
         is_missing = setting.value == {} and not form.fields(self._spec, setting.path)
         self._waiting = settings if is_missing else ()

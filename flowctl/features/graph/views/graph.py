@@ -131,6 +131,7 @@ class Graph(PanelledView):
             name = network or (
                 spec.name if spec.name in network_names else next(iter(network_names), "")
             )
+
             stored = drafted_graph.empty_topology(name, control.clock.now())
             reading = _NO_NUMBERS
             # A network may exist only as a draft; any other unknown name raises `NotFound` here.
@@ -142,6 +143,7 @@ class Graph(PanelledView):
             else:
                 spec = NetworkSpec(name=name)
                 revision = 0
+
             draft = kept.get(name)
             topology = drafted_graph.combine(stored, draft)
             last = sketch_graph(topology, request, last)
@@ -184,6 +186,7 @@ class Graph(PanelledView):
                 ),
                 None,
             )
+
             edges = (
                 e for e in snapshot.sketch.graph.edges if e.name == item.name and not e.is_plug
             )
@@ -191,9 +194,11 @@ class Graph(PanelledView):
                 if snapshot.sketch.graph.of_tasks:
                     return snapshot.socket(edge.source)
                 return snapshot.processor(processor_of(SocketName(edge.source)))
+
             held = snapshot.reading.overlay.plugs.get(item.name)
             document = {"queue": plug.queue if plug else "", "ready": held.depth if held else None}
             return Target("plug", item.name, network, document)
+
         # Another network, or a socket in it, which this graph cannot edit.
         if has_network(item.name):
             return Target("network", network_in(item.name))
@@ -229,6 +234,7 @@ class Graph(PanelledView):
         drawn = self.graph_widget.sketch
         if snapshot is None or drawn is None or not snapshot.topology.network.name:
             return [Span("There are no networks yet" if snapshot else "graph")]
+
         spans = [Span(snapshot.topology.network.name)]
         if self.recipe:
             spans.append(Span(f" from {one_line(self.recipe, 20)}", Tone.DIM))
@@ -236,6 +242,7 @@ class Graph(PanelledView):
             spans += [Span(" "), Span(" trial, live queues unchanged ", Tone.CHIP)]
         if zoom_text := _zoom_words(drawn):
             spans.append(Span(f" as {zoom_text}", Tone.DIM))
+
         if not self.network and snapshot.networks > 1:
             networks = plural(snapshot.networks, self.main_screen.words.network)
             spans.append(Span(f" (1 of {networks}, @ selects)", Tone.DIM))
@@ -243,6 +250,7 @@ class Graph(PanelledView):
             distance = plural(drawn.request.hops, "step" if drawn.graph.of_tasks else "plug")
             center_card = card_name(snapshot.topology, drawn.request.focus)
             spans.append(Span(f" within {distance} of {center_card}", Tone.WARN))
+
         if self._search_text:
             no_match = Span("" if self.graph_widget.highlighted else " no match", Tone.WARN)
             spans += [Span(" /"), Span(self._search_text, Tone.MATCH), no_match]

@@ -142,6 +142,7 @@ class GraphWidget(Scrollable):
         height = min(_MAP[1], self.size.height // 5)
         small = inset(scene, self._minimap(width, height))
         wide = max((len(line.text) for line in small), default=0)
+
         box = self._cursor_box()
         right = box is None or box.x - self.left < self.size.width / 2
         below = box is None or box.y - self.top < self.size.height / 2
@@ -156,10 +157,12 @@ class GraphWidget(Scrollable):
             for at_right in (right, not right)
             for at_bottom in (below, not below)
         ]
+
         chosen = next(filter(self._has_no_card, corners), None)
         if chosen is None and scene.drawing.graph.of_tasks:  # it would hide a part of their table
             return lines
         chosen = chosen or corners[0]
+
         lines = lines + [EMPTY] * (self.size.height - len(lines))
         for number, line in enumerate(framed, chosen.y):
             lines[number] = _over(lines[number], line, chosen.x, chosen.width)

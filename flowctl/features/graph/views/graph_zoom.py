@@ -139,6 +139,7 @@ def _best_drawing(
         rows=3 if request.noted else MOST_ROWS,
         spread=spread,
     )
+
     if few:
         for options in _attempts(full_options, noted=request.noted and not shape.of_tasks):
             drawing = draw(shape, options, seed)
@@ -146,8 +147,10 @@ def _best_drawing(
                 options is full_options or drawing.level is not Level.NONE
             ):
                 return drawing
+
             # The order is computed once; all other attempts keep it.
             seed = seed or drawing.layout.order
+
     if shape.of_tasks and request.orient is not Orient.LR:
         table = PictureOptions(
             width=request.width,
@@ -162,6 +165,7 @@ def _best_drawing(
         if can_wrap(shape) and request.orient is None and request.width:
             drawings.append(draw(shape, structs.replace(full_options, in_bands=True), seed))
         return min(drawings, key=lambda d: (d.layout.width > request.width, d.layout.height))
+
     large = [draw(shape, options, seed) for options in _large(request, few=few)]
     # A screen that scrolls only up and down cuts no names.
     return min(

@@ -138,6 +138,8 @@ class GraphView(View):
         """Show the drawing with new numbers."""
         snapshot: GraphSnapshot = value
         self.seen = snapshot
+
+        # The size or the options may have changed while the thread was reading.
         request = self.graph_request()
         if (
             request.width
@@ -149,9 +151,11 @@ class GraphView(View):
             )
             self.seen = snapshot
             self.read_again()
+
         is_first = self.graph_widget.cursor is None
         self.graph_widget.set_sketch(snapshot.sketch)
         self.graph_widget.overlay = snapshot.reading.overlay
+
         if is_first and snapshot.sketch.graph.of_tasks and self._pending_item is None:
             worst = max(
                 (vertex.name for vertex in snapshot.sketch.graph.vertices),
@@ -161,6 +165,7 @@ class GraphView(View):
             self._pending_item = Item(worst) if any(self._urgency(worst)) else None
         if self._pending_item is not None:
             self.go_to(self._pending_item)
+
         if self.main_screen.stage:
             self.main_screen.stage.reconcile(self.processors())
         self.staged_changed()

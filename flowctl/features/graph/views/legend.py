@@ -63,6 +63,7 @@ def about(graph: Graph, reading: Reading, item: Item) -> list[Span]:
         spans = [Span(f"{titles[edge.source]} > {titles[edge.target]}", Tone.HERE)]
         if name not in ("", f"{edge.source}>{edge.target}"):
             spans.append(Span(f" {name}", Tone.NAME))
+
         if edge.sends:
             pairs = ", ".join(f"{source} > {target}" for source, target in edge.sends)
             is_repeated = edge.sends == ((edge.source, edge.target),)
@@ -76,13 +77,16 @@ def about(graph: Graph, reading: Reading, item: Item) -> list[Span]:
                 Span("  step: its messages wait in the queue of the task", Tone.DIM),
             ]
         return [*spans, Span(f"  {plug_text(numbers)}", label_tone(numbers))]
+
     vertex = next(vertex for vertex in graph.vertices if vertex.name == item.name)
     if has_network(vertex.name):
         return [Span(vertex.name, Tone.HERE), Span("  in another network", Tone.DIM)]
+
     known = reading.overlay.of(vertex.name)
     facts = [Span(f"  {processor_text(known)}", box_tone(known))]
     if vertex.note:
         facts.append(Span(f"  {NOTE} {printable(one_line(vertex.note))}", Tone.DIM))
+
     if reading.limit is None or vertex.name not in (reading.limit.processor, reading.limit.socket):
         return [Span(vertex.title, Tone.HERE), *facts]
     limits = Span(f"  limits the flow, {limit_text(reading.limit)}", Tone.WARN)

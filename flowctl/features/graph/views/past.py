@@ -97,6 +97,7 @@ class Past(GraphView):
             return [Span(self.description)]
         if self.reading.error is not None:
             return [Span(self.reading.error.message, Tone.BAD)]
+
         past = snapshot.past
         now = self.main_screen.now()
         spans = [
@@ -108,6 +109,7 @@ class Past(GraphView):
             spans.append(Span(f", version {past.version}", Tone.DIM))
         if past.unknown:
             spans.append(Span(f"  not recorded: {'; '.join(past.unknown)}", Tone.WARN))
+
         if item is not None:
             spans += [Span("  "), *about(snapshot.sketch.graph, snapshot.reading, item)]
         return spans

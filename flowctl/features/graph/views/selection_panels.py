@@ -75,6 +75,7 @@ class SelectionPanels:
         self._tail: MergedLogs | None = None
         self._redraw = redraw
         self._explanations = Explanations(view, partial(redraw, "errors"))
+
         self.contents: dict[str, Callable[[int, int], Sequence[Line]]] = {
             "state": self._state,
             "charts": self._charts,
@@ -85,6 +86,7 @@ class SelectionPanels:
             "live log": self._log,
             "hosts": self._hosts,
         }
+
         calls = TileFeed(self._read_calls, partial(redraw, "state", "calls"), every=2)
         log = TileFeed(self._read_log, self._add_log)
         self.feeds = {
@@ -120,6 +122,7 @@ class SelectionPanels:
         name = self._target.name
         if snapshot is None or not self.subject.network:
             return
+
         overlay = snapshot.reading.overlay
         numbers = overlay.plugs.get(name) or overlay.of(name)
         # A feed reads when its stamp changes: these two always, the others with the numbers.
@@ -127,10 +130,12 @@ class SelectionPanels:
             self.feeds["log"]: object(),
             self.feeds["hosts"]: object(),
         }
+
         if not {"log", "live log"}.intersection(visible):
             self._tail = None  # its request to other hosts expires meanwhile
         for feed in {self.feeds[panel] for panel in visible if panel in self.feeds}:
             feed.poll(self._view, stamps.get(feed, numbers), ticks=ticks)
+
         shown = self.feeds["errors"].value if "errors" in visible else None
         self._explanations.request(
             ShownError(
@@ -191,9 +196,11 @@ class SelectionPanels:
         if snapshot is None or item is None or target is None:
             keys = [(self._key_of(name), description) for name, description in _BEGIN]
             return [row for key in keys if key[0] for row in hint_lines([key], width)]
+
         name = Span(f"{item.name}  ", Tone.STRONG)
         if view.trial:
             return wrap_words(line(name, *trial_notes.describe_item(view.trial, item)), width)
+
         head = []
         if view.draft and (mark := view.graph_widget.notes.get(item)):
             description = drafted_graph.describe_item(view.draft, item)
@@ -201,6 +208,7 @@ class SelectionPanels:
         if target.kind == "network":
             noun = view.main_screen.words.network
             return wrap_words(line((f"{item.name} is in another {noun}", Tone.DIM)), width)
+
         loaded_calls = self.feeds["calls"].value if target == self._target else None
         now = view.main_screen.cockpit.clock.now()
         selected = Selected(
@@ -212,6 +220,7 @@ class SelectionPanels:
             now,
         )
         lines = [*head, *selected.lines(width)]
+
         spare = height - len(lines) - 1
         if spare >= _LEAST_CODE and target == self._target:
             lines += [EMPTY, *_highlighted(_code_of(snapshot.topology, self.subject))[:spare]]

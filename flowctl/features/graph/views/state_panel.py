@@ -91,6 +91,7 @@ class Selected:
             (record for record in self.topology.processors if record.name == owner), None
         )
         numbers = self.reading.overlay.of(name)
+
         if self.target.kind == "plug" and plug:
             plug_numbers = self.reading.overlay.plugs.get(name, PlugLive())
             notes = [self._plug_note(plug, plug_numbers)]
@@ -104,6 +105,7 @@ class Selected:
             facts = [*self._facts(processor, numbers)]
         else:
             return []
+
         notes += self._other_notes(name if self.target.kind != "plug" else "")
         return [*note_lines(notes, width), EMPTY, *_fact_lines(facts, width)]
 
@@ -121,6 +123,7 @@ class Selected:
         notes = [*self._obstacles(processor), *self._failures(numbers)]
         if numbers.status in (SILENT, STALLED):
             notes.insert(0, Note("✗", numbers.finding, Tone.BAD))
+
         limit = self.reading.limit
         if limit and self._is_about(limit) and numbers.status != STALLED:
             notes.append(self._bottleneck(processor, limit))
@@ -128,14 +131,17 @@ class Selected:
             notes.append(self._incomplete(numbers))
         if numbers.is_task and numbers.waiting and not numbers.limiting:
             notes.append(Note("◇", f"{plural(numbers.waiting, 'call')} waiting", Tone.WAITING))
+
         if sides := self.reading.overlay.processors[processor.name].sides:
             notes.insert(0, _canary(sides))
         notes += map(self._wait, numbers.waits)
+
         if not notes:
             state = cards.state(numbers)
             keeps_up = "Keeps up" if numbers.rate else cards.without_rate(numbers).capitalize()
             text = keeps_up if state.role is cards.Role.GOOD else state.wordings[0].capitalize()
             notes.append(Note(state.sign, text, Tone(state.role)))
+
         yield from notes
         if numbers.lock:
             yield Note("◆", numbers.lock, Tone.PLAIN)
@@ -223,9 +229,11 @@ class Selected:
             return Note(
                 DELAY, f"{plural(plug_numbers.delayed, 'message')} delayed", Tone.PLAIN, "", keys
             )
+
         if not plug_numbers.has_backlog:
             flows = bool(plug_numbers.in_rate or plug_numbers.out_rate)
             return Note("●", "Messages pass at once" if flows else "Idle", Tone.GOOD)
+
         trend = {Trend.GROWING: ", growing", Trend.SHRINKING: ", shrinking"}.get(
             plug_numbers.trend, ""
         )
@@ -233,6 +241,7 @@ class Selected:
         empty = plug_numbers.drains_in
         until = f"; full in {span(full)}" if full is not None else ""
         until = until or (f"; empty in {span(empty)}" if empty else "")
+
         target = plug.spec.target
         advice = f"They wait for {self._task_names.get(target) or processor_of(target)}."
         keys = self._keys(("look.messages", "show the messages"))
@@ -262,6 +271,7 @@ class Selected:
     def _facts(self, processor: Processor, numbers: ProcessorLive) -> Iterator[tuple[str, Span]]:
         spec = processor.spec
         activity = self.activity
+
         yield from _load(processor, numbers)
         yield "calls", Span(f"{rate(numbers.rate)}/s" if numbers.rate else "", Tone.OUT)
         yield "duration", Span(_durations(activity), Tone.TIME)
@@ -269,6 +279,7 @@ class Selected:
             yield from (("old version", _side(sides.old)), ("new version", _side(sides.new)))
         for label in ("waiting", "retrying", "delayed"):
             yield label, Span(f"{getattr(numbers, label) or '':}", Tone.WAITING)
+
         yield "hosts", Span(", ".join(activity.agents) if activity else "", Tone.NAME)
         yield "code", Span(f"network {spec.network}" if spec.network else _source(spec.source))
         if version := activity.version if activity else None:
@@ -277,6 +288,7 @@ class Selected:
         yield "description", Span(one_line(spec.description, 200))
         yield "timeout", Span(duration(spec.timeout) if spec.timeout else "")
         yield "rate limit", Span(f"{rate(numbers.rate_limit)}/s" if numbers.rate_limit else "")
+
         name = self.target.name
         sockets = [
             socket for socket in self.topology.sockets if name in (socket.name, socket.processor)

@@ -82,6 +82,7 @@ class ChartGrid(Dashboard):
         width = self._columns
         before = (self.first, self.visible_count)
         height = max(1, min(height, _MOST // width))
+
         row = self.cursor // width
         top = min(
             max(self.first // width, row - height + 1), row, (number - 1) // width - height + 1
@@ -89,12 +90,14 @@ class ChartGrid(Dashboard):
         self.first = max(0, top) * width
         self.visible_count = min(_MOST, width * height)
         self.focused_name = str(self.cursor - self.first)
+
         left = min(self.visible_count, number - self.first)
         places = [
             place
             for n, strip in enumerate(rows(area, *[1.0] * height))
             for place in columns(strip, *[1.0] * min(width, left - n * width))
         ]
+
         for cell, (title, chart) in zip(self._cells, self.charts[self.first :], strict=False):
             cell.title = title
             cell.note = [Span(stats.span_text(chart, self.minutes), Tone.DIM)]
@@ -103,6 +106,7 @@ class ChartGrid(Dashboard):
         if not self.charts:
             self._cells[0].title = [Span("charts")]
             self._cells[0].note = ()
+
         if self.first != before[0] or self.visible_count > before[1]:
             self.call_later(self.scrolled)
         return dict(zip(self._cells, places, strict=False))

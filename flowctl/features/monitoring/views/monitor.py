@@ -237,6 +237,7 @@ class Monitor(chart_grid.ChartGrid):
             else Span(f" {self._label(name)} ")
             for name in self._visible_names(width)
         ]
+
         offered = {"page.unpin": "unpin", "page.rename": "rename"}
         if self._page == _ALL:
             offered = {"monitor.metric": "next metric", "charts.pin": "pin to a page"}
@@ -244,6 +245,7 @@ class Monitor(chart_grid.ChartGrid):
             offered = {"charts.pin": "pin to a page"}
         if len(self._page_order) > 1:
             offered = {"page.next": "next page", **offered}
+
         keys = [
             span
             for name, label in offered.items()

@@ -161,6 +161,7 @@ class OverviewView(Dashboard):
         """Give the problems the rows that they need, and the other panels the rest."""
         summary: Overview | None = self.reading.value
         upper = [_START, "problems"] if summary and not summary.flows else ["problems"]
+
         most = max(3, area.height // 3, min(area.height - 12, 12))
         # The height of the runs is fixed, so that the panels below stay while runs come and go.
         of_runs = max(_LEAST_RUNS, area.height // 4) if summary and _has_runs(summary) else 0
@@ -169,6 +170,7 @@ class OverviewView(Dashboard):
         if of_runs:
             upper.append("runs")
             sizes.append(of_runs)
+
         *tops, rest = rows(area, *sizes, 1.0)
         names = [name for name in _GRID if name != "hosts" or self._shows_hosts]
         if rest.height < 3:
@@ -190,6 +192,7 @@ class OverviewView(Dashboard):
         items: Iterable[panels.Item] = ()
         if summary is None:
             return []
+
         if name == _START:
             items = panels.first_steps(self.key_of("view.graph"), self.key_of("draft.add", "graph"))
         elif name == "problems":
@@ -206,6 +209,7 @@ class OverviewView(Dashboard):
             items = panels.queues(summary, width)
         elif name == "hosts":
             items = panels.hosts(summary.agents, summary.cpu, width)
+
         return panels.matching(items, self._searched)
 
     def _run_items(self, summary: Overview, width: int) -> list[panels.Item]:
@@ -242,11 +246,14 @@ class OverviewView(Dashboard):
             problems.title += [Span(f", {plural(notices, 'notice')}", Tone.WARN)]
         if self._searched:
             problems.title += [Span(" /"), Span(self._searched, Tone.MATCH)]
+
         key = self.key_of("look.open") if summary.findings else ""
         problems.note = [Span(key, Tone.KEY), Span(" shows the cause", Tone.DIM)] if key else []
+
         self.tile("runs").title = [Span("open and failed runs")]
         all_runs = self.key_of("view.runs")
         self.tile("runs").note = [Span(all_runs, Tone.KEY), Span(" all runs", Tone.DIM)]
+
         self.tile("networks").title = [Span(plural(len(summary.flows), _network_word(summary)))]
         running = sum(flow.running_concurrency for flow in summary.flows)
         desired = sum(flow.concurrency for flow in summary.flows)
