@@ -1,9 +1,9 @@
 """Measures the CPU time and memory that each task uses in this process, and reports them.
 
 Only this process knows when one short call ends and the next begins. To spare short calls, the
-counters of the kernel are read only when the task changes or `READ_INTERVAL` has passed, and the
-memory only after page faults. The worker adds what it sees from outside, such as programs that
-still run (`worker/executors/usage_meter.py`).
+counters of the kernel are read only when the task changes, after a long call, and otherwise
+seldom; the memory only after page faults. The worker adds what it sees from outside, such as
+programs that still run (`worker/executors/usage_meter.py`).
 
 The head of a USAGE frame has three numbers for each socket, all since the previous frame: the CPU
 seconds, the bytes by which the memory has grown, and the highest growth in between.
@@ -22,11 +22,14 @@ from .process import present_peak, private_memory, take_excess_memory
 from .values import encode
 from .wire import USAGE, Wire
 
-READ_INTERVAL = 0.002
+LONG_WORK = 0.002
+"""Seconds from which a call is measured at its end."""
+READ_INTERVAL = 0.05
+"""Seconds between two readings during shorter calls of one task."""
 _SHORTEST_PROGRAM = 0.0003
 """Seconds within which no program is started and ends."""
 _PEAK_FAULTS = 128
-"""Page faults from which the peak is read; fewer and large pages take `READ_INTERVAL`."""
+"""Page faults from which the peak is read; fewer and large pages take `LONG_WORK`."""
 _REPORTED_SECONDS = 0.02
 _REPORTED_BYTES = 1 << 20
 _REPORT_INTERVAL = 2.0
@@ -68,7 +71,7 @@ class Tally:
     def _read_memory(self, seconds: float, faults: int) -> tuple[int, int]:
         """Return the growth since the last reading, and the highest growth in between."""
         growth = peak = private_memory() - self._memory
-        if faults >= _PEAK_FAULTS or (faults and seconds >= READ_INTERVAL):
+        if faults >= _PEAK_FAULTS or (faults and seconds >= LONG_WORK):
             peak += take_excess_memory()
 
         if self._is_shared:  # more than the pages that this thread has touched is of other threads
@@ -115,10 +118,10 @@ class ProcessMeter:
             self._read(perf_counter())
             self._socket = socket
 
-    def end(self, now: float) -> None:
-        """Count a call that ends `now`, unless that can wait."""
-        if now - self._read_at >= READ_INTERVAL:
-            self._read(now)
+    def end(self, started: float, duration: float) -> None:
+        """Count a call that has ended, unless that can wait."""
+        if duration >= LONG_WORK or started - self._read_at >= READ_INTERVAL:
+            self._read(started + duration)
 
     def _read(self, now: float) -> None:
         resource = system.resource

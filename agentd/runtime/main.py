@@ -117,7 +117,7 @@ def answer(
 
     duration = time.perf_counter() - started
     if meter.is_on:
-        meter.end(started + duration)
+        meter.end(started, duration)
     console.end()
     if interrupts.error is None:
         temporary_files.end_call()

@@ -14,16 +14,15 @@ from collections.abc import Callable
 from typing import Any
 
 from . import system
-from .call_usage import READ_INTERVAL, Tally
+from .call_usage import LONG_WORK, READ_INTERVAL, Tally
 from .process import faults_of_thread
 from .running_call import current
 from .wire import Wire
 
 _RUNNING_INTERVAL = 0.3
 """Seconds between two readings of the threads whose calls have not ended."""
-_LONG_WORK = 0.01
-_SHORT_WORK_INTERVAL = 0.05
-"""Seconds between two readings of a thread whose calls are shorter than `_LONG_WORK`."""
+_LONG_SHARED = 0.01
+"""Like `LONG_WORK`; a short call also waits for the other threads."""
 
 
 class _ThreadMeter:
@@ -54,7 +53,7 @@ class _ThreadMeter:
             except OSError:
                 return False
 
-            if seconds - self._seconds >= READ_INTERVAL:
+            if seconds - self._seconds >= LONG_WORK:
                 self._add(seconds, faults_of_thread(self._thread))
         return True
 
@@ -100,8 +99,7 @@ class ThreadMeters:
         """Count the work of the present thread that has ended, unless that can wait."""
         meter = getattr(self._own, "meter", None)
         now = time.perf_counter()
-        interval = READ_INTERVAL if now - started >= _LONG_WORK else _SHORT_WORK_INTERVAL
-        if meter and now - meter.read_at >= interval:
+        if meter and (now - started >= _LONG_SHARED or now - meter.read_at >= READ_INTERVAL):
             meter.read(meter.socket)
 
     def measured(self, function: Callable[..., Any]) -> Callable[..., Any]:
