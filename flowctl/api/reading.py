@@ -113,6 +113,7 @@ class ReadHandlers:
         query = request.query_params
         rows = _query_number(request, "rows", ROWS, MAX_ROWS)
         page = _query_number(request, "page", 1, 1_000_000)
+
         statuses = tuple(query.getlist("status"))
         call_filter = CallFilter(
             socket=query.get("socket", ""),
@@ -123,12 +124,14 @@ class ReadHandlers:
             until=moment(query.get("before", ""), control.clock.now()),
             ascending="ascending" in query,
         )
+
         tags = query.getlist("tag")
         ran_by = query.get("ran_by", "")
         if kind in ("call", "run"):
             call_filter = selecting(control, call_filter, tags, ran_by)
         elif kind == "schedule":
             call_filter = selecting(control, call_filter, tags)
+
         table = kinds.page(
             control,
             kind,
@@ -144,6 +147,7 @@ class ReadHandlers:
                 results=True,
             ),
         )
+
         total = {"total": table.total} if kind == "call" else {}
         return _listed(table, _NEXT_PAGE if kind in _PAGED_KINDS else _MORE_ROWS, **total)
 
@@ -192,13 +196,16 @@ class ReadHandlers:
             tags=selector(query.getlist("tag")),
         )
         log_filter = logs.restrict_filter(control, log_filter)
+
         hosts = remote_logs.request_logs(control, log_filter)
         try:
             others, silent = hosts.gather(control, _LOGS_TIMEOUT)
         finally:
             hosts.end()
+
         limit = _query_number(request, "limit", 200, 10_000)
         lines, cuts = logs.read(control, log_filter, limit, others, partial(logs.visible, control))
+
         items = builtin(with_tags(control, lines))
         document = {"version": VERSION, "kind": "logs", "items": items, "silent": list(silent)}
         missing = (Cut(hosts.why_missing(agent)) for agent in silent)

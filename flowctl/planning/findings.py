@@ -145,6 +145,7 @@ def of_agent(
         yield silent
     if agent.status is not AgentStatus.RUNNING:
         return  # what it reported last is out of date
+
     texts = [f"the disk of agent {agent.name} is full"] if agent.resources.is_disk_full else []
     reasons = [
         worker.reason.partition("\n")[0]
@@ -156,6 +157,7 @@ def of_agent(
         texts.append(f"{count} on agent {agent.name} cannot work: {reasons[0]}")
     for text in texts:
         yield Finding("hosts", Severity.ERROR, text, kind="agent", name=agent.name)
+
     if agent.resources.cache_shortage and not agent.resources.is_disk_full:
         yield _short_disk(agent.name, agent.resources.cache_shortage)
     yield from extension_findings.of_agent(agent)
@@ -387,6 +389,7 @@ def failed_calls(
     processor = processor_of(last.socket)
     tasks = Counter(sockets).most_common()
     name = tasks[0][0] if len(tasks) == 1 else processor
+
     number = plural(count, "call") if count <= MOST_COUNTED else f"more than {MOST_COUNTED:,} calls"
     text = f"{number} of {address_of(last.network, name)} failed {period}".rstrip()
     if len(tasks) > 1:
@@ -396,6 +399,7 @@ def failed_calls(
         text += f", in {plural(runs, 'run')}"
     if last.failure:
         text += f", the last with {last.failure.type}"
+
     return Finding(
         "calls",
         Severity.WARNING,
@@ -422,6 +426,7 @@ def failing_attempts(network: str, socket: SocketName, failures: TaskFailures) -
     last = failures.last
     if failure := last and last.failure:
         facts.append(f"the last with {failure.type}")
+
     processor = processor_of(socket)
     logs = f"flowctl logs {address_of(network, processor)}"
     return Finding(

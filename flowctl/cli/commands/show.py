@@ -287,10 +287,12 @@ def _list_all_pages(session: Session, control: Control, kind: str, selection: Se
     listing = f"ls.{plural_of(kind)}"
     layouts = _layouts(session)
     layout = layouts.of(listing)
+
     sort = flags.sort or ("" if flags.columns else layout.sort)
     if kind == "call":  # the database sorts them
         selection = _with_sort(selection, flags.sort or layout.sort)
         sort = ""
+
     needs_cells = bool(flags.filter or sort or flags.columns or layout.columns)
     tables = kinds.whole(control, kind, replace(selection, needs_cells=needs_cells))
     if selection.calls.input_text:
@@ -298,6 +300,7 @@ def _list_all_pages(session: Session, control: Control, kind: str, selection: Se
         if first.footer:
             print_message(flags, first.footer)  # how far the search has read
         tables = chain([first], tables)
+
     if not flags.columns:
         tables = (
             pick_columns(table, layout.columns)
@@ -305,6 +308,7 @@ def _list_all_pages(session: Session, control: Control, kind: str, selection: Se
             else table
             for table in tables
         )
+
     flags = replace(flags, sort=sort)
     show_whole(tables, flags, lambda: _refuse_unknown(control, kind, selection))
 

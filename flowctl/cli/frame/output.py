@@ -419,9 +419,11 @@ def grid(table: Table, flags: Flags) -> str:
     note_handled("-o wide")
     if not table.rows:
         return ""
+
     is_wide = flags.output is OutputFormat.WIDE
     if table.columns[-1].fills and not (is_wide or flags.columns) and sys.stdout.isatty():
         table = _within_terminal(table)
+
     shown_columns = [
         index for index, column in enumerate(table.columns) if is_wide or not column.wide
     ]
@@ -432,6 +434,7 @@ def grid(table: Table, flags: Flags) -> str:
     titles = [table.columns[index].title for index in shown_columns]
     if flags.headers:
         rows.insert(0, titles)
+
     lines = aligned_lines(rows, [table.columns[index].right for index in shown_columns])
     if colorful(flags.color):
         lines = [colorize_status(line) for line in lines]

@@ -116,17 +116,21 @@ def describe_run(control: Control, name: str) -> Sheet:
     row = replace(row, running=state.count(RunStatus.RUNNING))
     tagged = tags.of_run(control, row.id)
     reasons = first_of(traffic_views.omissions(run_calls))
+
     properties = flow_views.properties(traffic_views.RUNS, row, now)
     parts = run_summaries.parts(control, row.id)
     if parts:
         properties = (*properties, ("parts", run_summaries.describe_parts(parts)))
+
     replayed = earlier_replays.of_ids(control, [row.id]).get(row.id, [])
     if replayed:
         properties = (*properties, ("replayed as", first_of([id_[:12] for id_ in replayed])))
+
     separate = separate_runs.started_by(control, run_calls)
     if separate.count:
         started = separate_runs_text(separate).removeprefix("started ")
         properties = (*properties, ("started", started))
+
     document = trace_document(
         run_calls,
         waits=waits.explain(control, run_calls),

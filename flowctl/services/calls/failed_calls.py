@@ -113,6 +113,7 @@ def unrecorded(control: Control, which: Choice) -> list[Call]:
     """
     if which.names or which.filter.version:
         return []
+
     which = _with_full_name(control, which)
     network = scope(control, which.filter.network)
     by_queue = {
@@ -122,6 +123,7 @@ def unrecorded(control: Control, which: Choice) -> list[Call]:
     }
     since = which.filter.since
     until = which.filter.until
+
     failed = []
     for dead, depth in backlog.due_depths(control, by_queue).items():
         letters = queues.all_messages(control, dead) if depth.ready else []
@@ -132,6 +134,7 @@ def unrecorded(control: Control, which: Choice) -> list[Call]:
             for letter in letters
             if letter.id not in recorded
         ]
+
     if which.filter.tags and failed:
         runs = set(tags.runs(control, which.filter.tags, _MOST_RUNS))
         failed = [call for call in failed if call.run_id in runs]

@@ -170,9 +170,11 @@ def _join_warnings(control: Control, changes: Changes) -> Iterator[str]:
     for change in changes.changes:
         before = change.before
         after = change.after
+
         if isinstance(before, SocketSpec) and isinstance(after, SocketSpec):
             if _rule(before) == _rule(after):
                 continue
+
             socket = _present_queue(changes, named_queue(changes.network, change.name))
             if count := sum(pile.count for pile in joins.piles(socket=socket)):
                 yield (
@@ -180,9 +182,11 @@ def _join_warnings(control: Control, changes: Changes) -> Iterator[str]:
                     f" {plural(count, 'value')}; values of runs that have begun may stay unpaired,"
                     " or be paired with those of other runs (see `flowctl ls joins`)"
                 )
+
         elif isinstance(before, PlugSpec) and before.gather:
             if isinstance(after, PlugSpec) and after.gather:
                 continue
+
             socket = _present_queue(changes, queue_of(changes.network, SocketName(before.target)))
             keys = [gathering.key for gathering in joins.gatherings(socket=socket)]
             if count := sum(key.startswith(f"{change.name}:") for key in keys):

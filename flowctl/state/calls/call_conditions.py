@@ -47,11 +47,13 @@ def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
         where += [is_named, *_statuses(call_filter.status)]
     else:
         where += _names_and_statuses(call_filter, network)
+
     where += _ran_by(call_filter) + _own_work(call_filter)
     if parent := call_filter.parent:
         relays = previous_release.relays_of(database, parent, *TERMINAL)
         # The first is the condition of the partial index of parents.
         where += [SQL("parent <> ''"), CallRow.parent.in_([parent, *relays])]
+
     where += _period(call_filter)
     if call_filter.text:
         where.append(_mentions(call_filter.text))
@@ -59,6 +61,7 @@ def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
         where.append(~_is_retried())
     if call_filter.ids is not None:
         where.append(among(database, CallRow.id, call_filter.ids))
+
     if call_filter.tags:
         return calls_tagged(database, call_filter.tags, where)
     return where or [SQL("1 = 1")]

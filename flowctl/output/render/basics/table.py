@@ -146,12 +146,14 @@ def build(
         map(field.text, objects) if field.text else map(field.show, column, repeat(now))
         for field, column in zip(fields, values, strict=True)
     ]
+
     # A renamed key also appears under its older name, such as `cpus` for `concurrency`.
     documents = {
         key: column
         for field, column in zip(fields, builtin(values), strict=True)
         for key in (OLDER.get(field.key, field.key), field.key)
     }
+
     return Table(
         kind=kind,
         columns=tuple(field.column for field in fields),

@@ -113,6 +113,7 @@ def _lines_of_failure(
     error = wrap_words(line((_error_text(call, width * (1 if is_low else 3)), Tone.BAD)), width)
     share = f"{percent(latest.calls, total)} of the failures, " if latest.calls < total else ""
     about = f"{share}last {_time_of_day(call)}, {call.socket}"
+
     input_lines = (
         pretty(latest.given, most=_INPUT_BYTES).splitlines()
         if latest.given
@@ -120,6 +121,7 @@ def _lines_of_failure(
     )
     input_text = " ".join(row.strip() for row in input_lines).replace("{ ", "{").replace(" }", "}")
     short_input = one_line(input_text, max(8, width * max(1, height // 5) - 8))
+
     causes = _cause_texts(explained)[: 1 if is_low else None] if explained else ()
     head = list(error)
     for cause in causes:
@@ -129,6 +131,7 @@ def _lines_of_failure(
     head += wrap_words(line(("input ", Tone.TITLE), short_input), width)
     if not is_low:
         head.append(EMPTY)
+
     yield from head
     yield from innermost_frames(call, width, height - len(head))
     if len(short_input) < len(input_text):
