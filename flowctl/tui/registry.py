@@ -112,27 +112,17 @@ EVERYWHERE = (
 _filter = Binder(ListView, Group.FILTER, "list")
 _move = Binder(ListView, Group.MOVE, "list")
 _mark = Binder(ListView, Group.MARK, "list")
+_tab = Binder(View, Group.VIEWS, "tabs", switches_view=True)
 
 LISTS = (
     *moves("list", Group.MOVE, "first row", "last row"),
-    Action(
+    _tab(
         "tab.right",
-        ("right",),
+        "right",
         "next tab in the title of the list",
-        Group.VIEWS,
-        "tabs",
-        handler=on(View, lambda view: view.do_next_view_tab(1)),
-        switches_view=True,
+        lambda view: view.do_next_view_tab(1),
     ),
-    Action(
-        "tab.left",
-        ("left",),
-        "previous tab",
-        Group.VIEWS,
-        "tabs",
-        handler=on(View, lambda view: view.do_next_view_tab(-1)),
-        switches_view=True,
-    ),
+    _tab("tab.left", "left", "previous tab", lambda view: view.do_next_view_tab(-1)),
     _filter("list.sort-next", ">", "sort by the next column", lambda view: view.do_sort(1)),
     _filter("list.sort-last", "<", "sort by the previous column", lambda view: view.do_sort(-1)),
     _filter("list.reverse", "o", "reverse the order", lambda view: view.do_reverse()),
@@ -141,15 +131,15 @@ LISTS = (
     _move("list.next-fault", "n", "next problem", lambda view: view.do_fault(1)),
     _move("list.last-fault", "N", "previous problem", lambda view: view.do_fault(-1)),
     bottleneck_action("list"),
-    _mark("mark.one", "space", "mark the row and move down", lambda view: view.do_mark()),
+    _mark("mark.one", "space", "mark the row and move down", lambda view: view.grid.mark()),
     _mark(
         "mark.range",
         "V",
         "mark all rows from the last mark to here",
-        lambda view: view.do_mark_range(),
+        lambda view: view.grid.mark_range(),
     ),
     _mark("mark.all", "*", "mark all rows that match the filter", lambda view: view.do_mark_all()),
-    _mark("mark.none", "U", "unmark all", lambda view: view.do_unmark()),
+    _mark("mark.none", "U", "unmark all", lambda view: view.grid.unmark()),
 )
 
 _LOGGED = frozenset({"network", "processor", "socket", "worker", "agent", "node", "deployment"})
@@ -378,7 +368,7 @@ def registry() -> Registry:
 
     for tab in VIEW_TABS:
         if (keys := _keys_of(tab)) or tab.name == "alerts":
-            actions.add(switch(f"view.{tab.name}", keys, tab.summary, tab.name))
+            actions.add(switch(tab.name, keys, tab.summary))
 
     for widget in dict.fromkeys(tab.widget for tab in VIEW_TABS):
         actions.add(*widget.actions())

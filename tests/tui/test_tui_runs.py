@@ -55,10 +55,10 @@ def test_runs_are_approved_and_retried_from_their_lists(ran: Home) -> None:
             lambda: [row.name for row in screen.main_screen.view.grid.rows] == [FAILED], "b1"
         )
         await screen.press("escape")
-        await screen.until_shows("─ 3 runs ─")
+        await screen.until_shows("[3 runs]")
         await screen.press("tab")
-        await screen.until_shows("─ 2 runs ─")
-        await screen.type("*A")
+        await screen.until_shows("[2 runs]")
+        await screen.type("*O")
         await screen.until_shows("approve 2 runs in shop")
         # The user has not seen this one.
         ran.control.store.traffic.approvals.arrive([approvals.request(LATER, run_id=FIRST)])
@@ -107,8 +107,8 @@ def test_a_refusal_among_several_runs_stays_on_the_screen(ran: Home) -> None:
         await screen.type("$")
         await screen.until_shows("3 runs")
         await screen.press("tab")
-        await screen.until_shows("─ 2 runs ─")
-        await screen.type("*A")
+        await screen.until_shows("[2 runs]")
+        await screen.type("*O")
         await screen.until_shows("approve 2 runs in shop")
         decide(ran.control, screen.main_screen.view.grid.rows[0].name, Verdict.REJECTED)
         await screen.press("y")
@@ -231,7 +231,7 @@ def test_a_change_leaves_only_its_failures_marked(ran: Home) -> None:
 
         await screen.type("$")
         await screen.until_shows("3 runs")
-        await screen.type("*A")
+        await screen.type("*O")
         await screen.until_shows("approve 2 runs in shop")
         assert len(marked()) == 3
         decide(ran.control, SECOND, Verdict.REJECTED)

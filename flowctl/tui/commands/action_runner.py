@@ -345,7 +345,7 @@ class ActionRunner:
 
         self.carry_out(act, effect.command(target, argument), is_atomic=effect.is_atomic)
 
-    def _unmarker(self, requests: Sequence[ActionRequest]) -> Callable[[Outcomes], None]:
+    def _unmarker(self, requests: Sequence[ActionRequest]) -> Callable[[Outcomes], object]:
         """Return a function for any thread that unmarks the present selection after its change."""
         view = self._screen.view
         selected = view.targets()
@@ -358,13 +358,13 @@ class ActionRunner:
             if is_of_selection and view.is_attached:
                 view.unmark([target for target in selected if target not in failed])
 
-        def unmark_later(outcomes: Outcomes) -> None:
-            self._screen.call_later(unmark, outcomes)
-
-        return unmark_later
+        return partial(self._screen.call_later, unmark)
 
     def _do_several(
-        self, effect: Effect, requests: Sequence[ActionRequest], unmark: Callable[[Outcomes], None]
+        self,
+        effect: Effect,
+        requests: Sequence[ActionRequest],
+        unmark: Callable[[Outcomes], object],
     ) -> None:
         """Show only the progress and a total, since each report makes the view read again."""
         screen = self._screen

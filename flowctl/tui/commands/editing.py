@@ -22,6 +22,7 @@ from flowctl.services.networks.recipes import Plan
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.commands.suspend import lend
 from flowctl.tui.core import confirmation
+from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.plan_lines import plan_lines
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
@@ -133,6 +134,6 @@ class ObjectEditor:
         command = self._command
 
         def on_error(error: FlowError) -> None:
-            screen.report("; ".join(filter(None, (error.message, error.remedy))), Tone.BAD, command)
+            screen.report(sentence(error), Tone.BAD, command)
 
         screen.threads.submit(job, on_error)

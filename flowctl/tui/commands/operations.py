@@ -29,7 +29,7 @@ from flowctl.services.networks.recipes import Plan
 from flowctl.services.queues import queues
 from flowctl.services.queues.cancelled_runs import describe_left_out
 from flowctl.tui.commands.action_runner import ActionRunner
-from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
+from flowctl.tui.core.actions import Action, Binder, Effect, Group, change, command
 from flowctl.tui.core.confirmation import warning_lines
 from flowctl.tui.core.plan_lines import plan_lines
 from flowctl.tui.core.scale_staging import is_scalable
@@ -197,26 +197,23 @@ def _letters_warning(target: Target) -> str:
 
 
 _SCALED = frozenset({"processor", "socket"})
+_stage = Binder(ActionRunner, Group.CHANGE, "object")
 
 CHANGES = (
-    Action(
+    _stage(
         "stage.more",
-        ("+",),
+        "+",
         "raise the concurrency by 1; Enter applies",
-        Group.CHANGE,
-        "object",
+        lambda runner: runner.do_stage(1),
         _SCALED,
-        handler=on(ActionRunner, lambda runner: runner.do_stage(1)),
         when=is_scalable,
     ),
-    Action(
+    _stage(
         "stage.less",
-        ("-",),
+        "-",
         "lower the concurrency by 1; Enter applies",
-        Group.CHANGE,
-        "object",
+        lambda runner: runner.do_stage(-1),
         _SCALED,
-        handler=on(ActionRunner, lambda runner: runner.do_stage(-1)),
         when=is_scalable,
     ),
     _change(

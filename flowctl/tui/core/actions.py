@@ -159,6 +159,7 @@ class Binder(Generic[T]):
     receiver: type[T]
     group: Group
     scope: str = "global"
+    switches_view: bool = False
 
     def __call__(
         self,
@@ -167,11 +168,20 @@ class Binder(Generic[T]):
         summary: str,
         call: Callable[[T], object],
         kinds: frozenset[str] = frozenset(),
+        when: Callable[[Target], bool] | None = None,
     ) -> Action:
         """Return an action; spaces separate its `keys`."""
-        handler = on(self.receiver, call)
-        bound = tuple(keys.split())
-        return Action(name, bound, summary, self.group, self.scope, kinds, handler=handler)
+        return Action(
+            name,
+            tuple(keys.split()),
+            summary,
+            self.group,
+            self.scope,
+            kinds,
+            handler=on(self.receiver, call),
+            when=when,
+            switches_view=self.switches_view,
+        )
 
 
 def command(

@@ -5,6 +5,7 @@ A panel reads only while it is visible, and only after the cursor has rested on 
 
 from __future__ import annotations
 
+from abc import abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
@@ -63,9 +64,9 @@ class DetailedList(ListView, Dashboard):
         self._pause: Timer | None = None
         self.set_tiles(Tile(self.view_name, self.grid, indent=1), *self._panels)
 
+    @abstractmethod
     def panels(self) -> Sequence[RowPanel]:
         """Return at least two panels; the first gets the most room."""
-        raise NotImplementedError
 
     def place_tiles(self, area: Region) -> Mapping[Tile, Region]:
         """Give the list the lines that it needs, up to two fifths, and the panels the rest."""

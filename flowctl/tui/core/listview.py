@@ -85,7 +85,7 @@ class ListView(View):
         self._is_long = False
         """Whether there are more objects than it lists."""
         self._searched_for: tuple[str, bool] | None = None
-        """The `_wanted_rows` of the reader; None if it does not use `row_search`."""
+        """The `_row_criteria` of the reader; None if it does not use `row_search`."""
         self._usual_period = self.period
 
     def make_grid(self) -> Grid:
@@ -121,13 +121,13 @@ class ListView(View):
 
         return read
 
-    def _wanted_rows(self) -> tuple[str, bool]:
+    def _row_criteria(self) -> tuple[str, bool]:
         """Return the filter and `faults`, if the rows that they select may not all be listed."""
         return (self.grid.filter.text, self.grid.faults) if self._is_long else ("", False)
 
     def row_search(self) -> RowFilter | None:
         """Return the filter that a reader applies before it cuts a long listing."""
-        text, needs_fault = self._searched_for = self._wanted_rows()
+        text, needs_fault = self._searched_for = self._row_criteria()
         if not (text or needs_fault):
             return None
 
@@ -149,7 +149,7 @@ class ListView(View):
         return matching
 
     def _update_search(self) -> None:
-        """Let the reader search for the rows that are wanted now, and slowly among many."""
+        """Let the reader search for the rows that are selected now, and slowly among many."""
         if self._searched_for is None:
             return
 
@@ -157,7 +157,7 @@ class ListView(View):
         period = self._usual_period and max(self._usual_period, seconds)
         has_other_period = period != self.period
         self.period = period
-        if self._searched_for != self._wanted_rows():
+        if self._searched_for != self._row_criteria():
             self.read_again()
         elif has_other_period:
             self.read_later()
@@ -436,21 +436,9 @@ class ListView(View):
         among = f" among {self._part()}" if self._part() else ""
         self.main_screen.show_message(f"no problems found{among}", Tone.GOOD)
 
-    def do_mark(self) -> None:
-        """Mark."""
-        self.grid.mark()
-
-    def do_mark_range(self) -> None:
-        """Mark a range."""
-        self.grid.mark_range()
-
     def do_mark_all(self) -> None:
         """Mark all rows that match the filter, unless it is faulty."""
         if note := self.grid.filter.note:
             self.main_screen.show_message(f"nothing was marked: {note}", Tone.WARN)
         else:
             self.grid.mark(self.grid.rows)
-
-    def do_unmark(self) -> None:
-        """Unmark all."""
-        self.grid.unmark()

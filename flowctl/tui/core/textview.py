@@ -24,14 +24,6 @@ class SearchableView(View):
     scopes = frozenset({"text"})
     body: Pager | Scroll
 
-    def __init__(self, location: ViewLocation) -> None:
-        super().__init__(location)
-        self._searched = ""
-
-    def search_start(self) -> str:
-        """Return the present search."""
-        return self._searched
-
     def do_shift(self, step: int) -> None:
         """Scroll to the side."""
         self.body.shift(step)

@@ -89,6 +89,7 @@ class View(Widget, inherit_bindings=False):
         self.frame = Canvas()
         self.is_beside = False
         """Whether it is the second view of a split screen."""
+        self._searched = ""
         self._frame_state: object = None
         """What the frame was last painted from, so that it is not painted again unchanged."""
         self._feed: PeriodicReader | None = None
@@ -201,7 +202,7 @@ class View(Widget, inherit_bindings=False):
 
     def search_start(self) -> str:
         """Return the present filter or search."""
-        return ""
+        return self._searched
 
     def search(self, text: str) -> None:
         """Filter or search; called for every key."""
@@ -411,12 +412,12 @@ def look(view_name: str, key: str, summary: str, kinds: frozenset[str] = frozens
     return bind(f"look.{view_name}", key, summary, lambda view: view.do_open(view_name), kinds)
 
 
-def switch(
-    action_id: str, keys: tuple[str, ...], summary: str, view_name: str, scope: str = "global"
-) -> Action:
+def switch(view_name: str, keys: tuple[str, ...], summary: str) -> Action:
     """Return the action that switches to the view `view_name`."""
     handler = on(View, lambda view: view.main_screen.navigation.do_view(view_name))
-    return Action(action_id, keys, summary, Group.VIEWS, scope, handler=handler, switches_view=True)
+    return Action(
+        f"view.{view_name}", keys, summary, Group.VIEWS, handler=handler, switches_view=True
+    )
 
 
 def moves(scope: str, group: Group, first: str, last: str) -> tuple[Action, ...]:

@@ -18,7 +18,7 @@ from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.networks import undo
 from flowctl.services.records import events
-from flowctl.tui.core.actions import Action, Group, on
+from flowctl.tui.core.actions import Action, Binder, Group
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
@@ -145,33 +145,20 @@ class History(EventList):
     @staticmethod
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
+        feed = Binder(EventList, Group.LOOK, "feed")
+        turn = Binder(EventList, Group.VIEWS, "feed", switches_view=True)
+        bind = Binder(History, Group.LOOK, "history")
+        entries = _CHANGE | {"event"}
+
         return (
-            Action(
-                "feed.follow",
-                ("s",),
-                "follow new entries, or pause",
-                Group.LOOK,
-                "feed",
-                frozenset({"event", "change"}),
-                handler=on(EventList, lambda view: view.do_follow()),
-            ),
-            Action(
-                "feed.other",
-                ("tab",),
-                "switch between events and changes",
-                Group.VIEWS,
-                "feed",
-                handler=on(EventList, lambda view: view.do_other()),
-                switches_view=True,
-            ),
-            Action(
+            feed("feed.follow", "s", "follow new entries, or pause", EventList.do_follow, entries),
+            turn("feed.other", "tab", "switch between events and changes", EventList.do_other),
+            bind(
                 "journal.command",
-                ("e",),
+                "e",
                 "copy the command of the change",
-                Group.LOOK,
-                "history",
+                History.do_copy_entry,
                 _CHANGE,
-                handler=on(History, lambda view: view.do_copy_entry()),
             ),
         )
 

@@ -47,9 +47,9 @@ from flowctl.services.control import Control
 from flowctl.services.networks import task_names
 from flowctl.services.operations import Danger
 from flowctl.services.runs import run_calls, run_cancellations, run_list
-from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
+from flowctl.tui.core.actions import Action, Binder, Effect, Group, change, command, on
 from flowctl.tui.core.background_reads import Read
-from flowctl.tui.core.confirmation import warning_lines
+from flowctl.tui.core.confirmation import sentence, warning_lines
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.selector_terms import split_selectors
 from flowctl.tui.core.targets import Target, line
@@ -320,6 +320,8 @@ class Runs(ListView):
     @staticmethod
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
+        bind = Binder(Runs, Group.LOOK, "runs")
+
         return (
             *CHANGES,
             Action(
@@ -330,24 +332,20 @@ class Runs(ListView):
                 "runs",
                 handler=on(Runs, lambda view: view.do_next_preset()),
             ),
-            Action(
+            bind(
                 "runs.approvals",
-                ("a",),
+                "a",
                 "approvals of the run, to decide one by one",
-                Group.LOOK,
-                "runs",
+                lambda view: view.do_approvals(),
                 _RUN,
-                handler=on(Runs, lambda view: view.do_approvals()),
                 when=_awaits_decision,
             ),
-            Action(
+            bind(
                 "runs.failures",
-                ("m",),
+                "m",
                 "failed calls of the run, with their inputs",
-                Group.LOOK,
-                "runs",
+                lambda view: view.do_failures(),
                 _RUN,
-                handler=on(Runs, lambda view: view.do_failures()),
                 when=_has_failed,
             ),
         )
@@ -398,7 +396,7 @@ class Runs(ListView):
                 note = run_list.CUT if page.is_cut else ""
             except (InvalidInput, NotFound) as error:  # the user may still be typing
                 page = run_list.RunPage([], is_cut=False)
-                note = f"{error.message}; {error.remedy}".removesuffix("; ")
+                note = sentence(error)
 
             runs = _by_start(page.runs)
             table = run_lists.runs(runs, now, width=width)

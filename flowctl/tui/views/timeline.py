@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -26,7 +26,7 @@ from flowctl.output.render.calls.waterfall import (
 )
 from flowctl.services.runs.traced_runs import RunReader
 from flowctl.tui.core import targets
-from flowctl.tui.core.actions import Action, Group, on
+from flowctl.tui.core.actions import Action, Binder, Group
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target
@@ -76,12 +76,6 @@ class TimelineGrid(Grid):
         self.paint(shown[:height])
 
 
-def _action(name: str, key: str, summary: str, call: Callable[[Trace], None]) -> Action:
-    kinds = frozenset({"", "run", "call", "approval"})  # on other kinds, `s` shows charts
-    handler = on(Trace, call)
-    return Action(f"trace.{name}", (key,), summary, Group.MOVE, "trace", kinds, handler=handler)
-
-
 class Trace(ListView):
     """The calls of a run on one time scale, updated while they run."""
 
@@ -97,6 +91,9 @@ class Trace(ListView):
     @staticmethod
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
+        move = Binder(Trace, Group.MOVE, "trace")
+        kinds = frozenset({"", "run", "call", "approval"})  # on other kinds, `s` shows charts
+
         return (
             look(
                 "trace",
@@ -104,11 +101,11 @@ class Trace(ListView):
                 "timeline of the run",
                 frozenset({"call", "run", "message", "approval", "failure"}),
             ),
-            _action(
-                "right", "right", "unfold, then go to the first child", lambda v: v.do_unfold()
+            move(
+                "trace.right", "right", "unfold, then go to the first child", Trace.do_unfold, kinds
             ),
-            _action("left", "left", "fold, then go to the parent", lambda v: v.do_fold()),
-            _action("slowest", "s", "go to the call that took longest", lambda v: v.do_slowest()),
+            move("trace.left", "left", "fold, then go to the parent", Trace.do_fold, kinds),
+            move("trace.slowest", "s", "go to the call that took longest", Trace.do_slowest, kinds),
         )
 
     def __init__(self, location: ViewLocation) -> None:
@@ -273,17 +270,11 @@ class Trace(ListView):
     def _go_to(self, node: RunNode) -> None:
         self._change(self._unfolding.revealing(node), node.key)
 
-    def do_sort(self, step: int) -> None:
+    def do_sort(self, step: int = 0) -> None:
         """Report that the layout is fixed."""
         self.main_screen.show_message(_FIXED_LAYOUT)
 
-    def do_reverse(self) -> None:
-        """Report that the layout is fixed."""
-        self.main_screen.show_message(_FIXED_LAYOUT)
-
-    def do_wide(self) -> None:
-        """Report that the layout is fixed."""
-        self.main_screen.show_message(_FIXED_LAYOUT)
+    do_reverse = do_wide = do_sort
 
     def apply_user_config(self) -> None:
         """Report that settings of `views.toml` have no effect here."""

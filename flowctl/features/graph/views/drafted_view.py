@@ -197,7 +197,7 @@ class DraftedView(GraphView):
             # While a trial runs, this action cancels it.
             self.main_screen.run(self.main_screen.cockpit.registry["graph.try"])
         del self.main_screen.trials[self.seen.topology.network.name]
-        self._search_text = ""  # the trial has replaced its matches
+        self._searched = ""  # the trial has replaced its matches
         self.trial_changed()
 
     def trial_changed(self) -> None:

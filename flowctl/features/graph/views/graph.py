@@ -251,9 +251,9 @@ class Graph(PanelledView):
             center_card = card_name(snapshot.topology, drawn.request.focus)
             spans.append(Span(f" within {distance} of {center_card}", Tone.WARN))
 
-        if self._search_text:
+        if self._searched:
             no_match = Span("" if self.graph_widget.highlighted else " no match", Tone.WARN)
-            spans += [Span(" /"), Span(self._search_text, Tone.MATCH), no_match]
+            spans += [Span(" /"), Span(self._searched, Tone.MATCH), no_match]
         return spans
 
     def command(self) -> str:
@@ -368,7 +368,7 @@ class Graph(PanelledView):
         """Order the items so that `n` leads from one without a problem to a failing card first."""
         items = super().items_in_order(drawn)
         snapshot = self.seen
-        if snapshot is None or self._search_text:
+        if snapshot is None or self._searched:
             return items
         ranks = {}
         for problem in self.problems():

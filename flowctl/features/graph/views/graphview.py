@@ -115,7 +115,6 @@ class GraphView(View):
         """Only cards within so many plugs of `center_card` are drawn; 0 draws all."""
         self.seen: GraphSnapshot | None = None
         """What is shown; None before the first data."""
-        self._search_text = ""
         first = location.filter or self.center_card
         self._pending_item: Item | None = Item(first) if first else None
         """The item to select as soon as a drawing contains it."""
@@ -333,25 +332,19 @@ class GraphView(View):
         drawn = self.graph_widget.sketch
         if drawn is None or self.graph_widget.cursor is None:
             return
-        candidates = list(self.graph_widget.highlighted) if self._search_text else self.problems()
+        candidates = list(self.graph_widget.highlighted) if self._searched else self.problems()
         next_item = cycle(self.items_in_order(drawn), candidates, self.graph_widget.cursor, by)
         if next_item is None:
-            message = (
-                f'no match for "{self._search_text}"' if self._search_text else "no problems found"
-            )
-            self.main_screen.show_message(message, Tone.WARN if self._search_text else Tone.GOOD)
+            message = f'no match for "{self._searched}"' if self._searched else "no problems found"
+            self.main_screen.show_message(message, Tone.WARN if self._searched else Tone.GOOD)
         else:
             self.graph_widget.go(next_item)
 
     # Search
 
-    def search_start(self) -> str:
-        """Return the present search."""
-        return self._search_text
-
     def search(self, text: str) -> None:
         """Mark the matches and select the first."""
-        self._search_text = text
+        self._searched = text
         drawn = self.graph_widget.sketch
         if drawn is None:
             return
@@ -370,7 +363,7 @@ class GraphView(View):
 
     def clear(self) -> bool:
         """End the search, or else show the whole network again."""
-        if self._search_text:
+        if self._searched:
             self.search("")
             return True
         inside = self.location.about is not None and self.location.about.kind != "network"

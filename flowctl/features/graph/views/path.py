@@ -159,7 +159,7 @@ class Path(GraphView):
 
     def do_problem(self, by: int) -> None:
         """Go on to the next hop in time, or to the one before."""
-        self._search_text = ""
+        self._searched = ""
         super().do_problem(by)
 
     def recall(self, memory: Any) -> None:

@@ -84,7 +84,7 @@ class OverviewView(Dashboard):
         self.set_tiles(*(Tile(*item) for item in self.outlines.items()))
         self._charts = TileFeed(self._read_charts, self._draw, every=3)
         self._runs = TileFeed(self._read_runs, self._draw, every=2)
-        self._searched = self._host = ""
+        self._host = ""
         self._shown: tuple[Overview | None, bool] = None, False
         """The data without its times, and whether it is stale."""
 
@@ -345,10 +345,6 @@ class OverviewView(Dashboard):
                 self._go(tile, number)
                 return
         self.main_screen.show_message("no problems found", Tone.GOOD)
-
-    def search_start(self) -> str:
-        """Go on with the filter as it is."""
-        return self._searched
 
     def search(self, text: str) -> None:
         """Show only matching lines."""
