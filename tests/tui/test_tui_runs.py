@@ -154,7 +154,7 @@ def test_filters_reach_runs_beyond_the_newest(ran: Home, monkeypatch: pytest.Mon
 def test_an_error_shows_its_input_and_leads_to_its_run(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type("!")
-        await screen.until_shows('{"item": "mug"}')
+        await screen.until_shows('"item": "mug"')
         assert "batch=b1" in screen.text
         await screen.press("t")
         await screen.until(lambda: screen.main_screen.view.view_name == "trace", "the run")
