@@ -321,6 +321,7 @@ def retry(
     """
     session = session_of(ctx)
     warn_ignored(session.flags, {"--text": text and input_ is None}, "without --input")
+
     with session.control() as control:
         call_filter = call_filter_of(control, since, before, tag, ran_by)
         choice = _choice_by_ids_or_filters(names, every, processor, socket, type_, call_filter)
@@ -332,9 +333,11 @@ def retry(
                 chosen = _retriable(session, control, failed, needs_input=needs_input)
             if edit and len(chosen) != 1:
                 raise InvalidInput(f"--edit needs exactly one call, got {len(chosen)}")
+
             warning = handled_failures.retry_warning(control, chosen)
             question = f"Retry {plural(len(chosen), 'call')}?"
             is_confirmed = session.confirm_despite(warning, question, yes=yes) and is_named
+
             new_input = _new_input(control, chosen[0], edit, input_, text=text) if chosen else None
             repeats = retrying.retry(
                 control, chosen, new_input, named=is_named, is_confirmed=is_confirmed
