@@ -59,12 +59,14 @@ class ManyCalls:
         self._wire = wire
         self._console = console
         self._source = source
+
         self._events = source.event_loop()
         self._loop = self._events.loop
         # The default has a few threads only, for which calls of `asyncio.to_thread` would wait.
         # Each call may have one, and its predecessor may have left one.
         self._loop_threads = LoopThreads(max(32, 2 * capacity), self._abandon)
         self._loop.set_default_executor(self._loop_threads)
+
         self._meters: ThreadMeters | None = None
         self._calls: dict[str, RunningCall] = {}
         self._threads = Threads()
@@ -74,6 +76,7 @@ class ManyCalls:
         """Keeps an exception from being raised in a thread that has left its call."""
         self._uncancelled: set[RunningCall] = set()
         """Interrupted coroutines that the loop has not cancelled yet."""
+
         self._watch = LoopWatch(wire, self._loop, self._calls, self._unblock)
         self._loaded = contextvars.copy_context()
         self._grace_ends = 0.0
