@@ -45,9 +45,11 @@ def test_side_panel_follows_the_cursor_and_cycles_details_logs_and_charts(
         await until_beside(screen, "processor orders/mail stats")
         await screen.press("7")
         await until_beside(screen, "agent h1 stats")
+        await screen.until_gone("─ details ─")
         await screen.press("\\")
         await screen.until(lambda: not screen.main_screen.split_view.views, "nothing beside")
         assert screen.main_screen.view.view_name == "hosts"
+        await screen.until_shows("─ details ─")
 
     busy.play(play, size=size)
 

@@ -119,7 +119,7 @@ def test_the_charts_of_an_object_are_a_page_of_the_monitor(home: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.run_command("stats proc/orders/enrich")
         await screen.until_shows("orders pages")
-        assert "[processor enrich] all charts" in screen.text
+        await screen.until_shows("[processor enrich] all charts")
 
         await screen.press(">")
         await screen.until_shows("orders waiting")

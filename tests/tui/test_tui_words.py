@@ -23,7 +23,7 @@ from tests.support.screen import Screen
 
 NAMES = {"network": ["shop"], "processor": ["price"], "socket": ["price.total"]}
 IN_COCKPIT = {
-    "find": Look("find", "tags", "a.x"),
+    "find": Open("runs", "tag=a.x"),
     "approve": ChangeCommand("approve", (("", "a.x"),)),
     "reject": ChangeCommand("reject", (("", "a.x"),)),
     "cancel": ChangeCommand("cancel", (("", "a.x"),)),

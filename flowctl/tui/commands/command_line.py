@@ -100,7 +100,7 @@ class CommandLine:
         tabs = {
             word: cockpit.views[name]
             for word in (*cockpit.views, *RENAMED)
-            if (name := RENAMED.get(word, word)) in cockpit.views
+            if (name := RENAMED.get(word, word)) in cockpit.views and word != "find"  # takes tags
         }
         verbs: dict[str, frozenset[str]] = {}
         for action in cockpit.registry:

@@ -1,7 +1,8 @@
 """A second view beside a list, with details of the object under the cursor.
 
 On a tall screen, lists have these details below them until the user chooses a split view or closes
-it. A dashboard has its panels instead, so there the same keys turn, hide and scroll these.
+it. A dashboard has its panels instead, so there the same keys turn, hide and scroll these; the
+panels of a list give way to a split view.
 """
 
 from __future__ import annotations
@@ -64,7 +65,7 @@ class SplitView(Widget, inherit_bindings=False):
 
     def do_beside(self) -> None:
         """Open the next view, or none after the last."""
-        if isinstance(view := self.main_screen.view, Dashboard):
+        if isinstance(view := self.main_screen.view, Dashboard) and not isinstance(view, ListView):
             view.do_next_tab()
             return
         view_names = [*_CHOICES, ""]
@@ -85,7 +86,7 @@ class SplitView(Widget, inherit_bindings=False):
 
     def do_close_beside(self) -> None:
         """Close the second view."""
-        if isinstance(view := self.main_screen.view, Dashboard):
+        if isinstance(view := self.main_screen.view, Dashboard) and not view.has_neighbour:
             view.show_only(next(iter(view.regions or view.tiles)))
         else:
             self._dismissed = True
@@ -100,8 +101,9 @@ class SplitView(Widget, inherit_bindings=False):
         rows = self._list_height(height)
 
         # Views with the scope `pick` have a cursor on an object.
-        has_room = "pick" in view.scopes and not isinstance(view, Dashboard)
-        target = view.target() if rows or (self.chosen_view and has_room) else None
+        has_room = isinstance(view, ListView) or not isinstance(view, Dashboard)
+        view.has_neighbour = bool(self.chosen_view) and "pick" in view.scopes and has_room
+        target = view.target() if rows or view.has_neighbour else None
         view_names = [self.chosen_view or "describe"]
         if rows and width >= _TWO:
             view_names += ["stats", "logs"]
@@ -148,7 +150,7 @@ class SplitView(Widget, inherit_bindings=False):
 
     def do_scroll_beside(self, part: float) -> None:
         """Scroll by a part of the page."""
-        if isinstance(first := self.main_screen.view, Dashboard):
+        if isinstance(first := self.main_screen.view, Dashboard) and not first.has_neighbour:
             body = first.side_tile.body
             body.move_lines(int(body.page * part))
         elif not self.views:

@@ -73,7 +73,7 @@ class DetailedList(ListView, Dashboard):
         listed, first, *others = self.tiles
         needed = max(_LEAST_LIST, min(len(self.grid.rows) + 3, area.height * 2 // 5))
         top, rest = rows(area, needed, 1.0)
-        if not self.grid.rows or rest.height < _LEAST_PANEL:
+        if self.has_neighbour or not self.grid.rows or rest.height < _LEAST_PANEL:
             return {listed: area}
         if rest.height < 2 * _LEAST_PANEL:
             return {listed: top, **dict.fromkeys(self._panels, rest)}

@@ -89,6 +89,8 @@ class View(Widget, inherit_bindings=False):
         self.frame = Canvas()
         self.is_beside = False
         """Whether it is the second view of a split screen."""
+        self.has_neighbour = False
+        """Whether it is the first view of a split screen."""
         self._searched = ""
         self._frame_state: object = None
         """What the frame was last painted from, so that it is not painted again unchanged."""
