@@ -13,13 +13,15 @@ import pytest
 from flowctl.base.config.settings import load
 from flowctl.broker.base import Broker, Depth, QueueSpec
 from flowctl.errors import NotFound
+from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.run_folding import Unfolding
 from flowctl.model.calls.runs import RunStatus
+from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import new_id
 from flowctl.output.presenters import kinds
-from flowctl.services.calls import queued
+from flowctl.services.calls import activity, queued
 from flowctl.services.control import Control, LazyBroker, open_control
 from flowctl.services.requested_queues import RequestedQueues
 from flowctl.services.runs.traced_runs import RunReader
@@ -84,6 +86,21 @@ def test_the_cockpit_offers_no_retry_with_hidden_payloads(team: Team, tmp_path: 
         denied = denied_actions(control)
     assert {"processor.retry", "call.retry", "charts.pin"} <= denied
     assert "socket.send" not in denied
+
+
+@pytest.mark.parametrize(("name", "given"), [("queued_viewer", b"[7]"), ("queued_blind", None)])
+def test_the_panels_of_a_failed_call_respect_hidden_payloads(
+    team: Team, tmp_path: Path, name: str, given: bytes | None
+) -> None:
+    made = stores.finished_commit(new_id())
+    made.given = keep(Value(b"[7]"))
+    team.owner.traffic.recorder.commit([made])
+
+    with control_of(team, name, tmp_path) as control:
+        failed = activity.failed_call(control, made.call)
+        assert control.store.journal.release_marks("shop", control.clock.now()) == ()
+
+    assert (failed.given and failed.given.body) == given
 
 
 def test_without_a_record_the_error_names_the_reason(team: Team, tmp_path: Path) -> None:

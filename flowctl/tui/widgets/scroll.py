@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 
+from flowctl.output.render.basics.boxes import centered
 from flowctl.output.render.basics.lines import Line, cut_off
 from flowctl.output.render.cluster.log_lines import (
     Book,
@@ -67,6 +68,9 @@ class Scroll(Scrollable):
             painted += self._rows(entry, style)
             if len(painted) >= self.page:
                 break
+        if not self.book.lines:
+            empty = "no log lines; what tasks print or log appears here"
+            painted = centered(empty, self.size.width, self.page)
         # At the end, the newest line is completely visible, and the first one may be cut.
         self.paint(
             painted[-self.page :] if self._top >= self._last_top(style) else painted[: self.page]

@@ -167,7 +167,8 @@ def _fit_traceback_line(row: Line, width: int) -> list[Line]:
     if place := _PLACE.fullmatch(text):
         short = "{}:{} in {}".format(*place.groups())
         if len(short) >= width - 1:
-            short = f"…{short[3 - width :]}"
+            kept = short[3 - width :]
+            short = f"…{kept[max(0, kept.find('/')) :]}"  # a part of a folder's name says nothing
         return [line((f"  {short}", Tone.DIM))]
     indent = " " * min(4, len(text) - len(text.lstrip()))
     pieces = wrap_words(line((text.strip(), row.spans[0].tone)), max(8, width - len(indent)))
