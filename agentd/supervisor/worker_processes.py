@@ -110,6 +110,7 @@ class WorkerProcesses:
         """Take the program of a worker, and that of a process that forks workers, if any."""
         self.folder = agent_folder(settings.paths, agent)
         self.folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+
         self._agent = agent
         self._program = tuple(program)
         self._environment = _inherited_environment(environ) | settings.environment()
@@ -118,6 +119,7 @@ class WorkerProcesses:
         self._heartbeat = agent_heartbeat(self.folder)
         self.wakeup_pipe = self.folder.with_name(f"{self.folder.name}.bell")
         """Pipe that workers write to after updating their status file."""
+
         self._logs = settings.paths.logs / "workers"
         self._registry = WorkerRegistry(self.folder)
         self._processes: dict[Key, Process] = {}
@@ -146,15 +148,18 @@ class WorkerProcesses:
         if identity is None or pidfd is None:
             self._clean_up(entry.name, entry.token)
             return WorkerGone(entry.key, entry.name)
+
         if entry.identity is None:
             self._registry.write(msgspec.structs.replace(entry, identity=identity))
         self._processes[entry.key] = Process(
             entry.name, entry.key, identity.pid, pidfd, entry.token
         )
+
         version = entry.version
         if processes.has_lost_tmp(entry.token):
             _log.warning("worker %s is replaced: its temporary folder was removed", entry.name)
             version = UNKNOWN_VERSION
+
         return Adopted(
             key=entry.key,
             name=entry.name,
@@ -170,9 +175,11 @@ class WorkerProcesses:
             registered = read_identity(str(path))
         except Misconfigured:
             return None
+
         identity = _identify(pid, registered.token)
         if identity is None:
             return None
+
         key = Key(registered.network, registered.deployment)
         return RegistryEntry(
             name=registered.worker,
@@ -202,6 +209,7 @@ class WorkerProcesses:
             restarts=command.restarts,
             identity=processes.identify(spare.pid) if spare else None,
         )
+
         try:
             pid = self._spawn(command, entry, spare)
             pidfd = linux.pidfd_open(pid)
@@ -214,6 +222,7 @@ class WorkerProcesses:
                 tail = _read_tail(self._log_path(command.name))
                 return StartFailed(command.key, truncate("the worker ended while it started", tail))
             return StartFailed(command.key, f"the worker cannot be started: {error}")
+
         self._processes[command.key] = Process(command.name, command.key, pid, pidfd, entry.token)
         if spare is None:
             self._register_pid(entry, pid)
@@ -252,6 +261,7 @@ class WorkerProcesses:
         path = self._path(command.name, "json")
         status = self._path(command.name, "status")
         status.unlink(missing_ok=True)
+
         spec = command.assignment.processor.spec
         is_project = bool(spec.source.snapshot)
         assignment = WorkerIdentity(
@@ -279,6 +289,7 @@ class WorkerProcesses:
             cluster_variables=cluster_variables.offered_to(spec, self._settings),
             wakeup_pipe=str(self._path(command.name, "bell")),
         )
+
         write_atomically(path, msgspec.json.encode(assignment), is_durable=False)
         return path
 
@@ -286,10 +297,12 @@ class WorkerProcesses:
         """Write another environment into a worker's assignment file; on failure, end the worker."""
         if command.key not in self._processes:
             return
+
         name = self._processes[command.key].name
         built = command.environment
         path = self._path(name, "json")
         generation = command.version.generation
+
         try:
             present = read_identity(str(path))
             assignment = msgspec.structs.replace(
@@ -304,6 +317,7 @@ class WorkerProcesses:
         except (OSError, Misconfigured) as error:
             _log.warning("worker %s is replaced: %s", name, error)
             self.drain(command.key)
+
         wakeup.notify(self._path(name, "bell"))
 
     def offer_canary(self, build: CanaryBuild) -> None:
@@ -359,6 +373,7 @@ class WorkerProcesses:
         """Remove the files of a worker that has ended, except its log."""
         if left := processes.kill_family(token):
             _log.warning("worker %s left %d processes, which were killed", name, left)
+
         scratch = self._path(name, "scratch")
         clean_up_after_worker(scratch, token)
         if written := [printable(file.name) for file in sorted(scratch.glob("[!.]*"))]:
@@ -370,6 +385,7 @@ class WorkerProcesses:
             )
         shutil.rmtree(scratch, ignore_errors=True)
         remove_scratch(token)
+
         gpu_assignments.release_worker(self.folder, token)
         for ending in ("json", "status", "bell", "code", "canary"):
             self._path(name, ending).unlink(missing_ok=True)

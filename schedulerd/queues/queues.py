@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 import threading
+import time
 from collections.abc import Iterable, Mapping, Sequence
 
 from flowctl.broker.base import Broker, Depth, QueueSpec
@@ -30,6 +31,8 @@ SOON, LONGEST = 1.0, 5.0
 """
 RETRY_DELAY = 30.0
 """Seconds until the next attempt to replace a queue."""
+QUIET = 1.0
+"""Seconds for which a queue of RabbitMQ must receive nothing before it is deleted."""
 
 _ROUNDS = 10
 
@@ -50,14 +53,17 @@ class QueueSync:
         self.locks = PublishLocks()
         self._quiet = quiet or QuietQueues()
         self._turns = Turns()
+
         self._declared: dict[QueueName, QueueSpec] = {}
         self._priorities: Mapping[QueueName, tuple[str, ...]] = {}
         self._revision = -1
         self._all_declared_at = float("-inf")
+
         self._outdated: dict[QueueSpec, float] = {}
         """The queues that exist with other arguments, and the time of the next attempt."""
         self._may_have_outdated = True
         """Whether events may show a queue as outdated; an earlier leader may have written them."""
+
         self._moved_aside: set[QueueName] | None = None
         self._was_renamed = self._has_late_messages = False
         self._is_first_run = True
@@ -73,12 +79,14 @@ class QueueSync:
         """
         model = self._flow_cache.fresh()
         now = self._control.clock.monotonic()
+
         if now - self._all_declared_at >= self._every:
             quiet = self._quiet.names
             kept = quiet.difference(self._turns.take(quiet))
             self._declared = {name: spec for name, spec in self._declared.items() if name in kept}
             self._all_declared_at = now
             self._revision = -1
+
         desired = self._declared
         undeclared: list[QueueSpec] = []
         if model.revision != self._revision:
@@ -92,18 +100,22 @@ class QueueSync:
                 if name in divided or self._declared.get(name) != spec
             ]
         self._declare(undeclared, now)
+
         # Canvases that were started before a renaming send their steps to the former names.
         is_due = bool(undeclared) or self._was_renamed
         self._has_late_messages = (
             is_due and renamed_queues.follow(self._control, is_complete=self._is_first_run) > 0
         )
         self._is_first_run = False
+
         self._declared = desired
         self._revision = model.revision
         self._priorities = model.priorities
+
         self._finish_moves(desired)
         self._replace_outdated(model, desired, now)
         self._correct_events()
+
         if self._outdated:
             raise in_use(next(iter(self._outdated)).name)
         return len(undeclared)
@@ -237,7 +249,7 @@ def replace_queue(
 
     The embedded broker deletes a queue in one step only if it holds no messages. RabbitMQ has no
     such step and does not report unacknowledged messages of others: there a queue is replaced only
-    while its processor has no workers, it has no consumers and nothing arrives.
+    while its processor has no workers, it has no consumers and nothing has arrived for `QUIET`.
 
     Raises:
         QueueMismatch: it is in use; no message was lost.
@@ -248,6 +260,9 @@ def replace_queue(
     broker.move(spec.name, aside_queue(spec.name))  # without the locks, as it may take long
     locks = locks or PublishLocks()
     with locks.outbox, locks.timers:
+        if not atomic:
+            _require_quiet(broker, spec.name)
+
         for _ in range(_ROUNDS):
             moved = broker.move(spec.name, aside_queue(spec.name))
             # Without an atomic delete, a queue counts as quiet after a round without arrivals.
@@ -256,6 +271,16 @@ def replace_queue(
             if broker.delete(spec.name, if_empty=True) and _is_declared(broker, spec):
                 return
     raise in_use(spec.name)
+
+
+def _require_quiet(broker: Broker, name: QueueName) -> None:
+    """Raise `QueueMismatch` if a sender is active: the deletion could take its next message."""
+    # Emptied first, because a full queue would refuse the sender and so look quiet.
+    broker.move(name, aside_queue(name))
+    time.sleep(QUIET)  # noqa: TID251 - rare and short, so a shutdown can wait
+
+    if _depth(broker, name).ready:
+        raise in_use(name)
 
 
 def unfinished_replacements(broker: Broker, names: Iterable[QueueName]) -> set[QueueName]:

@@ -95,6 +95,7 @@ def _read_context(name: str, table: Any, file: Path) -> Context:
         raise Misconfigured(
             f"{file}: context {name} must be a table", remedy=f"write [contexts.{name}]"
         )
+
     for key, value in table.items():
         if key not in _KINDS:
             known = ", ".join(_KINDS)
@@ -104,6 +105,7 @@ def _read_context(name: str, table: Any, file: Path) -> Context:
         if not isinstance(value, _KINDS[key]):
             expected = "true or false" if _KINDS[key] is bool else "a string"
             raise Misconfigured(f"{file}: context {name}: {key} must be {expected}")
+
     try:
         return check(Context(name=name, **table))
     except InvalidInput as error:
@@ -122,6 +124,7 @@ def check(context: Context) -> Context:
             f'invalid context name "{name}"',
             remedy=f"use letters, digits, dots, dashes and underscores, but not {DEFAULT}",
         )
+
     if bool(context.state) != bool(context.broker):
         half = ("state", "broker") if context.state else ("broker", "state")
         raise InvalidInput(
@@ -134,6 +137,7 @@ def check(context: Context) -> Context:
             f"context {name} has an SSH address and {'a home' if context.home else 'URLs'}",
             remedy="set only the address: commands use the cluster that the SSH user has there",
         )
+
     if context.ssh:
         try:
             ssh_url(context.ssh)

@@ -41,11 +41,13 @@ class EmbeddedSubscription:
         self.mark_of: Callable[[QueueName], float] = lambda _queue: 0.0
         self.on_blocking: Callable[[Sequence[Tag]], None] | None = None
         """Never called: each message returns on its own."""
+
         self.prefetch = 0
         self.queues: dict[QueueName, QueueSpec | None] = {}
         """The spec of each queue by name; None if the queue was never found."""
         self.queue_ids: dict[int, QueueName] = {}
         self.unacked: set[int] = set()
+
         self.may_have_messages = True
         """Whether its queues may hold messages that were not checked yet."""
         self.is_reserving = False
@@ -110,6 +112,7 @@ class Consumers:
         self._numbers = 0
         self._rotation = 0
         self._undelivered: list[tuple[EmbeddedSubscription, int, list[ReservedMessage]]] = []
+
         self.flushes: deque[threading.Event] = deque()
         """The delivery thread sets each event after it has passed on the earlier reservations."""
         self.generation = 0
@@ -120,6 +123,7 @@ class Consumers:
         """The session that is being created."""
         self.is_lost = False
         """Whether the record of the session was found to be deleted."""
+
         self.specs: dict[QueueName, QueueSpec] = {}
         """The queues that were declared here."""
         self.due: float | None = None

@@ -11,6 +11,7 @@ from functools import cache, partial
 from msgspec.structs import replace
 
 from flowctl.model.networks.words import GATHER, OF_RECIPES, Words
+from flowctl.output.render.basics.searches import RowFilter
 from flowctl.output.render.basics.table import Column, Document, Sheet, Table
 from flowctl.services import object_names
 from flowctl.services.control import Control
@@ -39,6 +40,11 @@ def table(control: Control, listed: Table, network: str = "") -> Table:
     return _table(listed, object_names.words(control, object_names.scope(control, network)))
 
 
+def row_filter(control: Control, matching: RowFilter | None, network: str = "") -> RowFilter | None:
+    """Return a filter that compares the cells as the user sees them."""
+    return matching and (lambda page: matching(table(control, page, network)))
+
+
 def event(document: Document, words: Words) -> Document:
     """Return an event of the stream for its line of text."""
     worded = document | {"kind": words.of(document["kind"])}
@@ -53,9 +59,11 @@ def sheet(control: Control, details: Sheet) -> Sheet:
     if not network:  # such as an agent, which serves several
         tables = tuple((title, table(control, listed)) for title, listed in details.tables)
         return replace(details, tables=tables)
+
     details = _with_gather(control, details, network)
     if (words := object_names.words(control, network)) == OF_RECIPES:
         return details
+
     title_of_sockets = "Queue and schedule" if details.kind == "task" else "Tasks"
     labels = [label for label, _ in details.properties]
     naming_kinds = _NAMING_KINDS.get(details.kind, ())

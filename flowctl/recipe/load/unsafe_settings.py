@@ -57,6 +57,7 @@ def _list_warnings(spec: NetworkSpec) -> Iterator[str]:
         for plug in declared_spec(spec).plugs
         if plug.gather and plug.target not in waiting
     )
+
     for (generator, target, _), count in lists.items():
         if count > 1:
             yield (
@@ -71,15 +72,18 @@ def _join_warnings(spec: NetworkSpec) -> Iterator[str]:
     inbound = defaultdict[str, list[PlugSpec]](list)
     for plug in spec.plugs:
         inbound[plug.target].append(plug)
+
     for processor in spec.processors:
         for socket in processor.sockets:
             name = socket_name(processor.name, socket.name)
             if socket.join.has_rule:
                 continue
+
             arguments = defaultdict[str, list[PlugSpec]](list)
             for plug in inbound.get(name, ()):
                 if argument := plug_name(plug) if socket.wait_all else plug.argument:
                     arguments[argument].append(plug)
+
             if len(arguments) > 2 and (partial_fork := _partial_fork(name, arguments, spec.plugs)):
                 fork, reached = partial_fork
                 others = sorted(arguments.keys() - reached)
@@ -101,11 +105,13 @@ def _partial_fork(
     for plug in filter(_continues_call, plugs):
         if plug.source != join and plug.target != join:
             feeding[plug.target].add(plug.source)
+
     reached = defaultdict[str, set[str]](set)
     for argument, inbound in arguments.items():
         for plug in filter(_continues_call, inbound):
             for socket in reach(plug.source, feeding):
                 reached[socket].add(argument)
+
     whole = {socket for socket, filled in reached.items() if len(filled) == len(arguments)}
     before = {
         socket: reach(socket, feeding) for socket, filled in reached.items() if len(filled) > 1
@@ -113,6 +119,7 @@ def _partial_fork(
     forks = [socket for socket in sorted(before) if whole.isdisjoint(before[socket])]
     if not forks:
         return None
+
     # The last one is where the branches separate.
     fork = max(forks, key=lambda socket: (len(reached[socket]), len(before[socket])))
     return fork, reached[fork]

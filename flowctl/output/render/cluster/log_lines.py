@@ -135,6 +135,8 @@ class Book:
 
     def __init__(self, most: int = MOST) -> None:
         self.lines: list[LogLine] = []
+        self.has_dropped = False
+        """Whether older lines have given way to these."""
         self._most = most
 
     def add(self, fresh: Sequence[LogLine]) -> None:
@@ -145,6 +147,7 @@ class Book:
             self.lines.sort(key=lambda entries: entries.at)
         if len(self.lines) > self._most:
             del self.lines[: len(self.lines) - self._most]
+            self.has_dropped = True
 
     def rule(self, at: datetime) -> None:
         """Add a separator after the newest line."""
@@ -153,6 +156,7 @@ class Book:
     def clear(self) -> None:
         """Remove all lines."""
         self.lines = []
+        self.has_dropped = False
 
 
 def position_of(shown: Sequence[LogLine | None], entry: LogLine | None) -> int:
@@ -190,6 +194,7 @@ class Style:
         if entry.level == _MARK:
             rule = f"── {entry.text} ──"
             return [Line((Span(f"{rule:─<{max(0, width)}}", Tone.NOTE),))]
+
         lead = self._lead(entry)
         tone = _TONES.get(entry.level, Tone.PLAIN)
         # The letter shows the level, which the default format of `logging` has, too.
@@ -199,8 +204,10 @@ class Style:
         head, value = split_json(message) if self.pretty else (message, None)
         run = run_label(entry, max(_LEAST_LABEL, width // 5)) if self.has_runs else ""
         first = line(*lead, (run, Tone.NOTE), (printable(head), tone))
+
         if value is None:
             return [first]
+
         indent = " " * sum(len(span.text) for span in lead)
         text = json.dumps(value, ensure_ascii=False, indent=2)
         below = [Line((Span(indent), Span(printable(row), tone))) for row in text.splitlines()]
