@@ -17,6 +17,7 @@ from flowctl.model.calls.run_folding import Folding, Unfolding
 from flowctl.model.calls.run_nodes import PAGE, RunRecords
 from flowctl.model.calls.run_periods import deciding_path
 from flowctl.model.calls.run_trees import build_tree
+from flowctl.model.cluster.journal import Difference, Entry
 from flowctl.model.states import CallStatus
 from flowctl.output.render.calls.call_tables import summarize_run
 from flowctl.output.render.calls.waterfall import FAILED, terminal_lines, timeline
@@ -104,6 +105,35 @@ def test_the_last_open_part_is_shown_beside_an_approval(flow: LocalFlow) -> None
     *_, last, more = rows(flow, entry.send("batch").id)
     assert "doc9: delayed" in last
     assert more.endswith("18 more")
+
+
+@skips_time
+def test_the_axis_marks_the_releases_during_a_run(flow: LocalFlow) -> None:
+    control = flow._control
+    (network,) = stores.names(control.store.flows.networks())
+    change = (Difference(kind="processor", name="tasks", before=None, after={}),)
+
+    def release(name: str) -> None:
+        flow.advance("1h")
+        control.store.journal.add(
+            Entry(at=control.clock.now(), who="ann", interface="cli", command="", action="apply", network=name, differences=change)
+        )  # fmt: skip
+        flow.advance("1h")
+
+    release(network)
+    PLANS["slow"] = lambda: review.s("slow")
+    handle = entry.send("slow")
+    release(network)
+    during = control.store.journal.release_marks(network, control.clock.now() - timedelta(hours=2))
+    release("bystander")
+    waiting(flow)["slow"].approve()
+    release(network)
+
+    run = RunReader(handle.id).read(control, Unfolding())
+    axis = terminal_lines(run, Unfolding(), 120)[3].text.partition("TOOK   ")[2]
+
+    assert re.findall(r"↑\S*", axis) == [f"↑{network}@{during[0].version}"]
+    assert axis.index("0") == 0 < axis.index("↑") < axis.index("3h")
 
 
 @skips_time

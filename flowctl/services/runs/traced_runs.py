@@ -26,6 +26,7 @@ from flowctl.model.calls.run_periods import deciding_path, shares
 from flowctl.model.calls.run_trees import build_tree
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.calls.values import Value
+from flowctl.model.cluster.charts import ReleaseMark
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services.calls import calls, queued, run_states
 from flowctl.services.control import Control
@@ -126,6 +127,7 @@ class RunReader:
             inputs=dict(self._inputs),
             waits=waits.explain(control, [node.call for node in explained if node.call]),
             task_names=self._definitions.names,
+            releases=_releases_during(control, tree),
         )
 
     def _find_first(self, control: Control) -> queued.QueuedCall:
@@ -235,6 +237,12 @@ def _before_first_record(control: Control, first: queued.QueuedCall) -> TracedRu
         task_names=TaskDefinitions(control).names,
         details=CallDetails(call, first.given),
     )
+
+
+def _releases_during(control: Control, tree: RunTree) -> list[ReleaseMark]:
+    networks = {call.network for call in tree.records.calls}
+    since_begin = control.store.journal.release_marks("", tree.root.begin)
+    return [mark for mark in since_begin if mark.network in networks and mark.at <= tree.root.end]
 
 
 def _count_stored(control: Control, state: RunState) -> int:

@@ -13,9 +13,9 @@ from pathlib import Path
 
 from flowctl.base.text.formatting import with_article
 from flowctl.model.networks.words import Words
-from flowctl.output.render.basics.charts import RELEASE_SIGN
 from flowctl.output.render.basics.filters import parse
 from flowctl.output.render.basics.lines import Line, line
+from flowctl.output.render.basics.release_marks import RELEASE_SIGN
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services.operations import Danger
 from flowctl.tui.core.actions import Action, Group, worded

@@ -5,7 +5,6 @@ Pure. None is a missing measurement. Each release of a chart is marked on its ti
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from itertools import product
@@ -14,17 +13,19 @@ from typing import NamedTuple
 
 from flowctl.base.text.braille import line_masks
 from flowctl.base.text.formatting import NOTHING, clock_time, count, duration, printable, size
-from flowctl.model.cluster.charts import Chart, ReleaseMark, Series, Unit
+from flowctl.model.cluster.charts import Chart, Series, Unit
 from flowctl.output.render.basics import text_width
 from flowctl.output.render.basics.boxes import centered, fit
 from flowctl.output.render.basics.lines import EMPTY, Line, Span, join_cells, line
+from flowctl.output.render.basics.release_marks import (
+    Cells,
+    release_columns,
+    time_axis,
+    with_releases,
+)
 from flowctl.output.render.basics.tones import Tone
 
 Values = Sequence[float | None]
-_Cells = list[tuple[str, Tone]]
-
-RELEASE_SIGN = ("↑shop@7  ↑@7", "on a time axis: the release of version 7")
-"""The mark of a release with its meaning, for the help."""
 
 _BARS = " ▁▂▃▄▅▆▇█"
 _PLAIN_BARS = " .:-=+*#@"
@@ -34,8 +35,6 @@ LEAST_HEIGHT = 5
 _GOOD_HEIGHT = 8
 NO_DATA = "no data yet"
 _LEAST_WIDTH = 22
-_CELLS_FOR_NAMES = 30
-"""The length of an axis from which the marks of one network have its name."""
 _PLAIN_MARKS = "#*ox"
 _ROUND = (1, 1.5, 2, 3, 4, 5, 6, 8, 10)
 _LEAST_TOPS = {Unit.PERCENT: 100.0, Unit.SECONDS: 0.001}
@@ -247,12 +246,12 @@ def _sparklines(
         bars = sparkline(above, room, top=row.top - row.low, ascii_only=ascii_only)
         cells = [(bar, row.tone) for bar in bars] if room > 0 else []
         if len(lines) == height - 1:
-            cells = _with_releases(cells, chart, ascii_only)
+            cells = with_releases(cells, chart, ascii_only)
         label = text_width.pad(name, left + 1)
         gap = " " if cells else ""
         lines.append(line((label, Tone.DIM), *join_cells(cells).spans, gap + value.rjust(right)))
 
-    marks = _with_releases([(" ", Tone.DIM)] * room, chart, ascii_only)
+    marks = with_releases([(" ", Tone.DIM)] * room, chart, ascii_only)
     return [*lines, line(" " * (left + 1), *join_cells(marks).spans)][:height]
 
 
@@ -297,7 +296,7 @@ def _plot(chart: Chart, width: int, height: int, ascii_only: bool) -> list[Line]
         _paint(grid, row, _PLAIN_MARKS[number % 4] if ascii_only else "", is_first=not number)
 
     tick, rail, dotted = "+|:" if ascii_only else "┤│┊"
-    for x, cells_of_row in product(_release_columns(chart, cells), grid):
+    for x, cells_of_row in product(release_columns(chart, cells), grid):
         if cells_of_row[x][0] == " ":
             cells_of_row[x] = dotted, Tone.NOTE
 
@@ -309,65 +308,11 @@ def _plot(chart: Chart, width: int, height: int, ascii_only: bool) -> list[Line]
         ))
         for y in range(lines)
     ]  # fmt: skip
-    return [*drawn, line(" " * (margin + 1), *_time_axis(chart, cells, ascii_only).spans)]
+    axis = time_axis(chart, _times(chart.begin, chart.end, cells), cells, ascii_only)
+    return [*drawn, line(" " * (margin + 1), *axis.spans)]
 
 
-def _time_axis(chart: Chart, length: int, ascii_only: bool) -> Line:
-    """Return the marks of releases, and the times that these leave room for."""
-    cells = _with_releases([(" ", Tone.DIM)] * length, chart, ascii_only)
-    for time in re.finditer(r"\S+", _times(chart.begin, chart.end, length)):
-        if _is_unmarked(cells, time.start() - 1, time.end() + 1):
-            cells[time.start() : time.end()] = [(char, Tone.DIM) for char in time[0]]
-    return join_cells(cells)
-
-
-def _release_columns(chart: Chart, length: int) -> dict[int, ReleaseMark]:
-    """Return the newest release in each column of an axis, from left to right."""
-    step = (chart.end - chart.begin) / max(1, length)
-    return {
-        min(length - 1, (release.at - chart.begin) // step): release
-        for release in chart.releases
-        if length > 0 and step and release.at >= chart.begin
-    }
-
-
-def _with_releases(axis: _Cells, chart: Chart, ascii_only: bool) -> _Cells:
-    """Return cells with an arrow for each release, and its version at the side that has room.
-
-    Of releases that are close together, the newest get their labels first.
-    """
-    cells = list(axis)
-    by_column = _release_columns(chart, len(cells))
-    for x in by_column:
-        cells[x] = "^" if ascii_only else "↑", Tone.NOTE
-
-    needs_names = len({release.network for release in chart.releases}) > 1
-    has_names = needs_names or len(cells) >= _CELLS_FOR_NAMES
-    for x, release in reversed(by_column.items()):
-        number = f"@{release.version}"
-        if not (has_names and _label_arrow(cells, x, printable(release.network) + number)):
-            _label_arrow(cells, x, number)
-    return cells
-
-
-def _label_arrow(cells: _Cells, x: int, text: str) -> bool:
-    """Write a text after the arrow at `x`, or else before it; return whether there was room."""
-    label = line((text, Tone.NOTE)).cells()
-    start, end = x - len(label), x + 1 + len(label)
-    if end <= len(cells) and _is_unmarked(cells, x + 1, end + 1):
-        cells[x + 1 : end] = label
-    elif start >= 0 and _is_unmarked(cells, start - 1, x):
-        cells[start:x] = label
-    else:
-        return False
-    return True
-
-
-def _is_unmarked(cells: _Cells, start: int, end: int) -> bool:
-    return all(tone is not Tone.NOTE for _, tone in cells[max(0, start) : end])
-
-
-def _paint(grid: list[_Cells], row: _Row, mark: str, *, is_first: bool) -> None:
+def _paint(grid: list[Cells], row: _Row, mark: str, *, is_first: bool) -> None:
     """Draw a series over the others, in braille or with an ASCII mark."""
     across, up = (1, 1) if mark else (2, 4)  # dots in a cell; braille is 0x2800 plus their bits
     dots = len(grid) * up

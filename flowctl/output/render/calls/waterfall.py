@@ -21,6 +21,7 @@ from flowctl.model.calls.run_periods import Period, Share, deciding_path, shares
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import tags_text
 from flowctl.model.calls.wait_reasons import Activity
+from flowctl.model.cluster.charts import ReleaseMark
 from flowctl.output.render.basics.boxes import fit
 from flowctl.output.render.basics.lines import (
     EMPTY,
@@ -32,6 +33,7 @@ from flowctl.output.render.basics.lines import (
     wrap_words,
 )
 from flowctl.output.render.basics.rails import NARROW, Branch, walk
+from flowctl.output.render.basics.release_marks import time_axis
 from flowctl.output.render.basics.table import Document
 from flowctl.output.render.basics.text_width import size
 from flowctl.output.render.basics.tones import Tone
@@ -95,6 +97,7 @@ class Scale:
     begin: datetime
     end: datetime
     cells: int
+    releases: Sequence[ReleaseMark] = ()
 
     @cached_property
     def seconds(self) -> float:
@@ -197,7 +200,8 @@ def timeline(run: TracedRun, folding: Folding, width: int) -> Timeline:
     labels = [_label(words, *pair) for pair in zip(branches, folded, strict=True)]
     states = [_state(words, *pair) for pair in zip(rows, folded, strict=True)]
     label_room, state_room = _widths(labels, states, width)
-    scale = Scale(root.begin, root.end, max(4, width - label_room - state_room - _TOOK - _BETWEEN))
+    cells = max(4, width - label_room - state_room - _TOOK - _BETWEEN)
+    scale = Scale(root.begin, root.end, cells, run.releases)
     deciding = {node for node, _ in deciding_path(root, records)}
 
     def row_line(row: FoldedRow, label: Line, state: Line) -> Line:
@@ -214,14 +218,15 @@ def timeline(run: TracedRun, folding: Folding, width: int) -> Timeline:
             *bar.spans,
         )
 
-    titles = f"{'CALL':<{label_room}}  {'STATUS':<{state_room}} {'TOOK':>{_TOOK}}   {scale.axis}"
+    titles = f"{'CALL':<{label_room}}  {'STATUS':<{state_room}} {'TOOK':>{_TOOK}}   "
+    axis = time_axis(scale, scale.axis, cells) if run.releases else line((scale.axis, Tone.TITLE))
     drawn = [
         TimelineRow(
             row, is_folded, _document(row.node, label), partial(row_line, row, label, state)
         )
         for row, is_folded, label, state in zip(rows, folded, labels, states, strict=True)
     ]
-    return Timeline(_explanation(run, words, width), line((titles, Tone.TITLE)), drawn)
+    return Timeline(_explanation(run, words, width), line((titles, Tone.TITLE), *axis.spans), drawn)
 
 
 def _document(node: RunNode, label: Line) -> Document:
