@@ -79,6 +79,8 @@ class ExecutorProcess:
     """The number of its fork server; 0 if it has imported the code itself."""
     start_error = ""
     """Why it was not forked."""
+    before_kill: Callable[[], None] | None = None
+    """Takes the last measurement of its processes."""
 
     def __init__(self, number: int, launch: Launch, now: float, memory: int = 0) -> None:
         self.number = number
@@ -90,6 +92,7 @@ class ExecutorProcess:
             raise
         finally:
             self.permits.hand_over()
+
         self.socket = self._process.link
         self.stdout = self._process.stdout
         self.stderr = self._process.stderr
@@ -100,6 +103,7 @@ class ExecutorProcess:
         }
         self._idle_output: dict[str, MaskedStream] = {}
         self.socket.setblocking(False)
+
         self.memory = MemoryMonitor(self._process, memory)
         self.phase = Phase.STARTING
         self.since = now
@@ -179,6 +183,8 @@ class ExecutorProcess:
 
     def kill(self) -> None:
         """Kill it with all processes it started."""
+        if self.before_kill:
+            self.before_kill()
         self._process.end()
 
     def release_gpus(self) -> bool:

@@ -30,7 +30,7 @@ from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target
-from flowctl.tui.core.view import opens
+from flowctl.tui.core.view import look
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.grid import Grid
 
@@ -85,9 +85,6 @@ def _action(name: str, key: str, summary: str, call: Callable[[Trace], None]) ->
 class Trace(ListView):
     """The calls of a run on one time scale, updated while they run."""
 
-    view_name = "trace"
-    summary = "One run as a timeline: what failed, what waits, and what took the time"
-    needs_object = True
     signs = SIGNS
     filter_hint = "text in an input or an error, a task, or a status"
     first_hints = (
@@ -101,14 +98,11 @@ class Trace(ListView):
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
         return (
-            Action(
-                "look.trace",
-                ("t",),
+            look(
+                "trace",
+                "t",
                 "timeline of the run",
-                Group.LOOK,
-                "object",
                 frozenset({"call", "run", "message", "approval", "failure"}),
-                handler=opens("trace"),
             ),
             _action(
                 "right", "right", "unfold, then go to the first child", lambda v: v.do_unfold()
@@ -333,7 +327,7 @@ class Trace(ListView):
     def heading(self) -> list[Span]:
         """Show the totals of the run, and what the search has found."""
         if (run := self._run) is None:
-            return [Span(self.summary)]
+            return [Span(self.description)]
         spans = [Span(f"run {run.state.id[:12]}", Tone.STRONG)]
         if self._unfolding.search:
             spans += [Span("  /"), Span(self._unfolding.search, Tone.MATCH)]

@@ -16,6 +16,7 @@ from datetime import datetime
 from flowctl.broker.base import Depth
 from flowctl.features.monitoring.jobs.call_counter import CallCounter
 from flowctl.features.monitoring.jobs.send_learner import SendLearner
+from flowctl.features.monitoring.jobs.task_usage import CpuCounter, memory_peaks
 from flowctl.features.monitoring.jobs.traffic import TrafficMeter
 from flowctl.model.addresses import QueueName, address_of, is_dead
 from flowctl.model.cluster.fleet import Agent, Worker
@@ -44,6 +45,7 @@ class Sampler:
         self._snapshots = snapshots
         self._meter = TrafficMeter(control)
         self._learner = SendLearner(control)
+        self._cpu = CpuCounter()
         self._call_counter = CallCounter(control, term, (self._meter, self._learner))
         self._last: dict[Series, tuple[float, float]] = {}
         """The value that was stored last, and its monotonic time."""
@@ -56,20 +58,24 @@ class Sampler:
         """Measure everything and store what changed; return the number of stored values."""
         snapshot = self._snapshots.current()
         self._call_counter.run()
+
         moment = self._control.clock.monotonic()
         inputs = snapshot.reading, snapshot.depths
         is_complete = inputs != self._inputs or moment >= self._stale_at
         measured = _all_values(snapshot) if is_complete else _values_of_agents(snapshot.fleet)
         if is_complete:
             measured |= self._held_values(snapshot.depths)
+
         fresh = {key: value for key, value in measured.items() if self._is_news(key, value, moment)}
         samples = [
             Sample(at=now, kind=kind, object=name, metric=metric, value=value)
             for (kind, name, metric), value in fresh.items()
         ] + self._meter.samples(now, snapshot.model, snapshot.depths)
         samples += self._learner.run(now, snapshot.model.sockets)
+        samples += self._cpu.samples(now, snapshot.fleet.workers) if is_complete else []
         if samples:
             self._control.store.scheduling.sample(samples)
+
         self._last |= {key: (value, moment) for key, value in fresh.items()}
         if is_complete:
             self._last = {key: self._last[key] for key in measured}
@@ -90,6 +96,7 @@ class Sampler:
 
 def _all_values(snapshot: Snapshot) -> dict[Series, float]:
     values = fleet_values(snapshot.fleet) | queue_values(snapshot.depths)
+    values |= memory_peaks(snapshot.fleet)
     return values | network_values(snapshot.model.owners, snapshot.depths)
 
 

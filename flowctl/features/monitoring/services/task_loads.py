@@ -11,6 +11,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 
+from flowctl.features.monitoring.rules import task_usage
 from flowctl.features.monitoring.rules.live import SILENT, STALLED, PlugLive, ProcessorLive
 from flowctl.features.monitoring.services.card_numbers import CardMeter
 from flowctl.features.monitoring.services.flow_graphs import Reading, group_by
@@ -28,7 +29,7 @@ from flowctl.services.networks import networks
 from flowctl.services.object_names import scope
 
 RECENT = timedelta(minutes=5)
-"""The period of failures and percentiles."""
+"""The period of failures, percentiles, CPU time and peak memory."""
 _LONG_AGO = timedelta(hours=1)
 _DEEPEST = 20
 """Queues of a network whose samples are read back to `_LONG_AGO`.
@@ -68,19 +69,24 @@ class TaskMeter:
         reading = self._cards[network].measure(control, topology)
         readers: dict[QueueName, str] = {socket.queue: socket.name for socket in topology.sockets}
         readers |= {plug.queue: plug.spec.target for plug in with_queue(topology.plugs)}
+
         traffic: dict[str, Traffic] = defaultdict(Traffic)
         for sample in self._samples.read(control, "queue", [*readers], ["traffic"], now - RECENT):
             traffic[readers[QueueName(sample.object)]].add(sample.traffic or Traffic())
         # A call that fails outside a worker, as by a deadline, has a record but no sample.
         for row in control.store.traffic.recent_failures.failed(network, now - RECENT):
             traffic[row.socket].failed = max(traffic[row.socket].failed, row.calls)
+        usage = self._usage(control, topology, now)
+
         queues = _queues(topology, reading)
         waiting = Counter[str]()
         for name, queue in queues.items():
             waiting[readers[name]] += queue.waiting
+
         backlogs = {name: queue.depth or 0 for name, queue in queues.items() if queue.has_backlog}
         by_queue = _oldest_arrivals(control, backlogs)
         arrivals = group_by(by_queue, lambda queue: readers[queue])
+
         concurrency = {
             processor.name: processor.spec.concurrency for processor in topology.processors
         }
@@ -90,7 +96,9 @@ class TaskMeter:
             queued = [by_queue[queue] for queue in arrivals.get(socket.name, ())]
             held = [Arrival(wait.oldest_at) for wait in numbers.waits if wait.oldest_at]
             oldest = min([*queued, *held], default=None)
+            used = usage.get(socket.queue, task_usage.UNKNOWN)
             p50, p95 = percentiles(recent.durations, (50, 95))
+
             yield TaskLoad(
                 network=network,
                 name=socket.name,
@@ -110,7 +118,17 @@ class TaskMeter:
                 failed_attempts=numbers.failed_attempts,
                 failed_runs=numbers.failed_runs,
                 retrying=numbers.retrying,
+                **used._asdict(),
             )
+
+    def _usage(
+        self, control: Control, topology: Topology, now: datetime
+    ) -> dict[str, task_usage.Usage]:
+        """Return the recent CPU time and memory by the queues of sockets."""
+        queues = [socket.queue for socket in topology.sockets]
+        samples = self._samples.read(control, "queue", queues, task_usage.METRICS, now - RECENT)
+        by_queue = group_by(samples, lambda sample: sample.object)
+        return {queue: task_usage.total(of_queue) for queue, of_queue in by_queue.items()}
 
 
 def _is_unused_default(task: TaskLoad) -> bool:

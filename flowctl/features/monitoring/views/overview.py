@@ -27,7 +27,7 @@ from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.tui.commands.navigation import LIMITED, Navigation
-from flowctl.tui.core.actions import Action, Group, on
+from flowctl.tui.core.actions import Action, Binder, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.dashboard import Dashboard, Tile, columns, rows
 from flowctl.tui.core.targets import Target, line
@@ -60,9 +60,6 @@ def _network_word(summary: Overview) -> str:
 class OverviewView(Dashboard):
     """Problems, runs, throughput, networks, queues and hosts."""
 
-    view_name = "overview"
-    aliases = ("pulse",)
-    summary = "Overview: problems and causes, runs, load, queues, hosts"
     scopes = frozenset({"object", "pick", "outline", "dashboard"})
     period = 2.0
     keeps_data = True
@@ -70,24 +67,12 @@ class OverviewView(Dashboard):
     @staticmethod
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
+        move = Binder(OverviewView, Group.MOVE, "outline")
+
         return (
             *moves("outline", Group.MOVE, "first item", "last item"),
-            Action(
-                "outline.next-fault",
-                ("n",),
-                "next problem",
-                Group.MOVE,
-                "outline",
-                handler=on(OverviewView, lambda view: view.do_fault(1)),
-            ),
-            Action(
-                "outline.last-fault",
-                ("N",),
-                "previous problem",
-                Group.MOVE,
-                "outline",
-                handler=on(OverviewView, lambda view: view.do_fault(-1)),
-            ),
+            move("outline.next-fault", "n", "next problem", lambda view: view.do_fault(1)),
+            move("outline.last-fault", "N", "previous problem", lambda view: view.do_fault(-1)),
             Action(
                 "outline.limit",
                 ("b",),

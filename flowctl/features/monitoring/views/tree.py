@@ -5,65 +5,26 @@ The key of a row begins with that of its parent, which is how parents and childr
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from flowctl.base.text.formatting import count, plural
 from flowctl.features.monitoring.services import trees
 from flowctl.features.monitoring.text.trees import CollapsedRows, Forest, forest, visible
-from flowctl.model.summaries import TreeItem
 from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.listing import Row
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services import object_names
 from flowctl.services.control import Control
-from flowctl.tui.core.actions import Action, Group, on
+from flowctl.tui.core.actions import Action, Binder, Group
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
-from flowctl.tui.core.view import opens
+from flowctl.tui.core.view import look
 from flowctl.tui.widgets.grid import Grid
 
 _GROWS = frozenset(trees.KINDS)
 _USED = _GROWS - {"network"}
-Grow = Callable[[Control], list[TreeItem]]
-
-
-def _fold_actions(word: str) -> tuple[Action, ...]:
-    return (
-        Action(
-            f"{word}.right",
-            ("right",),
-            "expand, then go to the first child",
-            Group.MOVE,
-            word,
-            handler=on(Tree, lambda view: view.do_unfold()),
-        ),
-        Action(
-            f"{word}.left",
-            ("left",),
-            "collapse, then go to the parent",
-            Group.MOVE,
-            word,
-            handler=on(Tree, lambda view: view.do_fold()),
-        ),
-        Action(
-            f"{word}.in",
-            ("}",),
-            "expand one more level",
-            Group.MOVE,
-            word,
-            handler=on(Tree, lambda view: view.do_level(1)),
-        ),
-        Action(
-            f"{word}.out",
-            ("{",),
-            "collapse one level",
-            Group.MOVE,
-            word,
-            handler=on(Tree, lambda view: view.do_level(-1)),
-        ),
-    )
 
 
 class CollapsibleGrid(Grid):
@@ -88,13 +49,12 @@ class CollapsibleGrid(Grid):
 
 
 class Tree(ListView):
-    """Networks, processors, sockets, plugs, workers and agents below each other."""
+    """Networks, processors, sockets, plugs, workers and agents below each other.
 
-    view_name = "tree"
-    aliases = ("xray",)
-    summary = "Object tree: processors, sockets, plugs, workers"
-    accepts_object = True
-    title = "tree of"
+    The tab `users` has the upstream objects of an object instead; for a host, its processors.
+    """
+
+    scopes = ListView.scopes | {"folds"}
     signs = (
         ("▾ ▸", "expanded, collapsed"),
         ("→ ←", "plug to another socket, plug from another socket"),
@@ -109,17 +69,15 @@ class Tree(ListView):
     @staticmethod
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
+        fold = Binder(Tree, Group.MOVE, "folds")
+
         return (
-            Action(
-                "look.tree",
-                ("x",),
-                "tree: its parts and workers",
-                Group.LOOK,
-                "object",
-                _GROWS,
-                handler=opens("tree"),
-            ),
-            *_fold_actions("tree"),
+            look("tree", "x", "tree: its parts and workers", _GROWS),
+            look("users", "u", "used by: its upstream sockets and plugs", _USED),
+            fold("tree.right", "right", "expand, then go to the first child", Tree.do_unfold),
+            fold("tree.left", "left", "collapse, then go to the parent", Tree.do_fold),
+            fold("tree.in", "}", "expand one more level", lambda view: view.do_level(1)),
+            fold("tree.out", "{", "collapse one level", lambda view: view.do_level(-1)),
         )
 
     def make_grid(self) -> Grid:
@@ -128,39 +86,26 @@ class Tree(ListView):
 
     # Reading
 
-    def grow(self) -> Grow:
-        """Return the function that reads the trees."""
-        about = self.location.about
-        network = self.main_screen.network
-        if about is None:
-            return lambda control: trees.network_tree(control, network)
-        return lambda control: trees.of(control, about.kind, about.address)
-
     def reader(self) -> Read:
         """Read the trees."""
-        grow = self.grow()
+        about = self.location.about
         network = self.main_screen.network
-        return lambda control: forest(grow(control), object_names.words(control, network))
+        tree_of = trees.upstream_tree if self.view_name == "users" else trees.of
+
+        def read(control: Control) -> Forest:
+            if about is None:
+                items = trees.network_tree(control, network)
+            else:
+                items = tree_of(control, about.kind, about.address)
+
+            return forest(items, object_names.words(control, network))
+
+        return read
 
     def show(self, value: Any, *, stale: bool) -> None:
-        """Show the rows with staged changes."""
+        """Show the rows."""
         self.grid.forest = value
-        processors = (row for row in value.board.rows if row.document["kind"] == "processor")
-        self.main_screen.stage.reconcile(self.row_target(row) for row in processors)
         super().show(value.board, stale=stale)
-
-    def staged_changed(self) -> None:
-        """Show staged changes in the rows."""
-        self.grid.chips = {}
-        rows = self.grid.rows if self.main_screen.stage else ()
-        for row in rows:
-            target = self.row_target(row)
-            staged = (
-                self.main_screen.stage.of(target.address) if target.kind == "processor" else None
-            )
-            if staged is not None:
-                self.grid.chips = {**self.grid.chips, row.key: ("concurrency", staged.text)}
-        self.grid.draw()
 
     def row_target(self, row: Row) -> Target:
         """Return the object of a row."""
@@ -172,20 +117,15 @@ class Tree(ListView):
         about = self.location.about
         total = len(grid.board.rows)
         words = self.main_screen.words
+        title = "upstream of" if self.view_name == "users" else "tree of"
         spans = [
             Span(
-                f"{self.title} {words.of(about.kind)} {about.address}" if about else self.view_name,
+                f"{title} {words.of(about.kind)} {about.address}" if about else self.view_name,
                 Tone.STRONG,
             )
         ]
         spans.append(Span(f"  {plural(total, 'object')}, {count(len(grid.rows))} shown", Tone.DIM))
-        if grid.filter.text:
-            spans += [Span("  /"), Span(grid.filter.text, Tone.MATCH)]
-        if grid.faults:
-            spans.append(Span("  problems only", Tone.WARN))
-        if grid.marks:
-            spans += [Span("  "), Span(f" {count(len(grid.marks))} marked ", Tone.CHIP)]
-        return spans
+        return [*spans, *self.selection_notes()]
 
     def command(self) -> str:
         """Return the same as a command."""
@@ -194,7 +134,8 @@ class Tree(ListView):
             return line(
                 "flowctl", "tree", *([self.main_screen.network] if self.main_screen.network else [])
             )
-        return line("flowctl", "tree", f"{about.kind}/{about.address}")
+        options = ["--users"] if self.view_name == "users" else []
+        return line("flowctl", "tree", f"{about.kind}/{about.address}", *options)
 
     def memory(self) -> dict[str, Any]:
         """Keep which rows are collapsed."""
@@ -247,39 +188,3 @@ class Tree(ListView):
         self.grid.notices = {}
         self.grid.apply_filter()
         self.main_screen.repaint_bars()
-
-
-class Users(Tree):
-    """The upstream objects of an object; for a host, its processors."""
-
-    view_name = "users"
-    aliases = ("used-by",)
-    summary = "Upstream sockets and plugs of an object"
-    title = "upstream of"
-    needs_object = True
-
-    @staticmethod
-    def actions() -> tuple[Action, ...]:
-        """Return its actions."""
-        return (
-            Action(
-                "look.users",
-                ("u",),
-                "used by: its upstream sockets and plugs",
-                Group.LOOK,
-                "object",
-                _USED,
-                handler=opens("users"),
-            ),
-            *_fold_actions("users"),
-        )
-
-    def grow(self) -> Grow:
-        """Return the function that reads the upstream tree."""
-        about = self.location.about
-        assert about is not None
-        return lambda control: trees.upstream_tree(control, about.kind, about.address)
-
-    def command(self) -> str:
-        """Return the same as a command."""
-        return f"{super().command()} --users"
