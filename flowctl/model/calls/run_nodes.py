@@ -24,7 +24,7 @@ from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.calls.separate_runs import NO_SEPARATE_RUNS, SeparateRuns
 from flowctl.model.calls.tags import Tag
 from flowctl.model.calls.values import Value
-from flowctl.model.cluster.charts import ReleaseMark
+from flowctl.model.networks.releases import ReleaseMark
 from flowctl.model.states import CallStatus
 
 PAGE = 40

@@ -9,6 +9,8 @@ from math import ceil, log
 
 from msgspec import Struct
 
+from flowctl.model.networks.releases import ReleaseMark
+
 Values = tuple[float | None, ...]
 """Values in equal time steps; None is a missing measurement."""
 
@@ -58,14 +60,6 @@ class Series(Struct, frozen=True):
     def last(self) -> float | None:
         """The latest known value."""
         return next((value for value in reversed(self.values) if value is not None), None)
-
-
-class ReleaseMark(Struct, frozen=True):
-    """The moment at which a network got a new version."""
-
-    at: datetime
-    network: str
-    version: int
 
 
 class Chart(Struct, frozen=True, kw_only=True):

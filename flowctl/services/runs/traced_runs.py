@@ -26,7 +26,7 @@ from flowctl.model.calls.run_periods import deciding_path, shares
 from flowctl.model.calls.run_trees import build_tree
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.calls.values import Value
-from flowctl.model.cluster.charts import ReleaseMark
+from flowctl.model.networks.releases import ReleaseMark
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services.calls import calls, queued, run_states
 from flowctl.services.control import Control
@@ -241,7 +241,10 @@ def _before_first_record(control: Control, first: queued.QueuedCall) -> TracedRu
 
 def _releases_during(control: Control, tree: RunTree) -> list[ReleaseMark]:
     networks = {call.network for call in tree.records.calls}
-    since_begin = control.store.journal.release_marks("", tree.root.begin)
+    try:
+        since_begin = control.store.journal.release_marks("", tree.root.begin)
+    except StateDenied:  # a caller sees only its runs
+        return []
     return [mark for mark in since_begin if mark.network in networks and mark.at <= tree.root.end]
 
 

@@ -17,7 +17,7 @@ from peewee import fn
 
 from flowctl.errors import NotFound
 from flowctl.model.addresses import QueueName
-from flowctl.model.cluster.charts import ReleaseMark
+from flowctl.model.networks.releases import ReleaseMark
 from flowctl.model.cluster.journal import (
     RECIPE_KINDS,
     DesiredState,

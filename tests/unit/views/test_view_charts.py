@@ -10,7 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from flowctl.model.cluster.charts import Chart, ReleaseMark, Series, Unit
+from flowctl.model.cluster.charts import Chart, Series, Unit
+from flowctl.model.networks.releases import ReleaseMark
 from flowctl.output.render.basics import charts
 from tests.support.stores import NOON
 

@@ -8,7 +8,7 @@ from datetime import datetime
 from typing import Protocol
 
 from flowctl.base.text.formatting import printable
-from flowctl.model.cluster.charts import ReleaseMark
+from flowctl.model.networks.releases import ReleaseMark
 from flowctl.output.render.basics.lines import Line, join_cells, line
 from flowctl.output.render.basics.tones import Tone
 

@@ -21,7 +21,7 @@ from flowctl.model.calls.run_periods import Period, Share, deciding_path, shares
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import tags_text
 from flowctl.model.calls.wait_reasons import Activity
-from flowctl.model.cluster.charts import ReleaseMark
+from flowctl.model.networks.releases import ReleaseMark
 from flowctl.output.render.basics.boxes import fit
 from flowctl.output.render.basics.lines import (
     EMPTY,
