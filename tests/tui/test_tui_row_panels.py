@@ -4,6 +4,7 @@ from datetime import timedelta
 
 import pytest
 
+from flowctl.model.cluster.journal import Difference, Entry
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import Value
@@ -36,6 +37,10 @@ def failed(home: Home) -> Home:
         made.given = keep(Value(b'"for %s"' % socket.encode()))
         store.traffic.recorder.commit([made])
 
+    change = (Difference(kind="processor", name="parse", before=None, after={}),)
+    store.journal.add(
+        Entry(at=home.clock.now(), who="ann", interface="cli", command="", action="apply", network="shop", differences=change)
+    )  # fmt: skip
     store.scheduling.sample(
         [
             Sample(at=home.clock.now() - timedelta(seconds=ago), kind="queue", object=socket.queue, metric="ready", value=7.0)

@@ -19,7 +19,8 @@ CHARTS: dict[str, tuple[str, ...]] = {
     **dict.fromkeys(("cluster", "network"), ("calls", *_OF_QUEUE[1:], "concurrency")),
     "processor": (*_OF_QUEUE, "concurrency", "versions"),
     "version": ("calls", "duration", "bytes"),
-    **dict.fromkeys(("socket", "plug", "queue"), _OF_QUEUE),
+    "socket": (*_OF_QUEUE[:3], "cpu", "memory", "bytes"),
+    **dict.fromkeys(("plug", "queue"), _OF_QUEUE),
     "agent": ("usage", "load"),
     "worker": ("cpu", "memory", "executors"),
 }

@@ -12,7 +12,7 @@ from flowctl.model.declarations import RecipeKey
 
 _CHARTS = (
     "Chart of metrics: messages (of the network: calls), waiting, duration, bytes or concurrency; "
-    "of a processor also versions; "
+    "of a processor also versions; of a socket also cpu or memory; "
     "of a host: usage or load."
 )
 _VALUE = (

@@ -17,7 +17,6 @@ from peewee import fn
 
 from flowctl.errors import NotFound
 from flowctl.model.addresses import QueueName
-from flowctl.model.networks.releases import ReleaseMark
 from flowctl.model.cluster.journal import (
     RECIPE_KINDS,
     DesiredState,
@@ -30,6 +29,7 @@ from flowctl.model.networks.embedding import declared_spec
 from flowctl.model.networks.flow import NetworkSpec, Processor, Task
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.nodes import ProcessorType
+from flowctl.model.networks.releases import ReleaseMark
 from flowctl.model.states import Desired
 from flowctl.state.db.database import Database, Repository, reading, snapshot, writing
 from flowctl.state.db.fields import encode

@@ -25,7 +25,7 @@ from flowctl.tui.widgets.textual_internals import call_after
 
 _WIDE = 120
 """The width from which the first panel is beside the others, instead of above them."""
-_LEAST_LIST = 6
+_LEAST_LIST = 5
 _LEAST_PANEL = 6
 """Lines, with the frame."""
 
@@ -64,12 +64,16 @@ class DetailedList(ListView, Dashboard):
         self.set_tiles(Tile(self.view_name, self.grid, indent=1), *self._panels)
 
     def panels(self) -> Sequence[RowPanel]:
-        """Return at least two panels; the first gets the most room."""
+        """Return three or four panels; the first has the most room, and the fourth shares it."""
         raise NotImplementedError
+
+    def table_rows(self) -> int:
+        """Return the rows of the first panel if it is a table, which needs the whole width."""
+        return 0
 
     def place_tiles(self, area: Region) -> Mapping[Tile, Region]:
         """Give the list the lines that it needs, up to two fifths, and the panels the rest."""
-        listed, first, *others = self.tiles
+        listed, first, second, third, *fourth = self.tiles
         needed = max(_LEAST_LIST, min(len(self.grid.rows) + 3, area.height * 2 // 5))
         top, rest = rows(area, needed, 1.0)
         if not self.grid.rows or rest.height < _LEAST_PANEL:
@@ -77,10 +81,18 @@ class DetailedList(ListView, Dashboard):
         if rest.height < 2 * _LEAST_PANEL:
             return {listed: top, **dict.fromkeys(self._panels, rest)}
 
-        split, split_again = (columns, rows) if area.width >= _WIDE else (rows, columns)
-        large, small = split(rest, 1.2, 1.0)
-        parts = split_again(small, *[1.0] * len(others))
-        return {listed: top, first: large, **dict(zip(others, parts, strict=True))}
+        if area.width >= _WIDE and not self.table_rows():
+            large, small = columns(rest, 1.2, 1.0)
+            large, below = rows(large, 1.3, 1.0) if fourth else (large, large)
+            upper, lower = rows(small, 1.0, 1.0)
+        else:
+            table_height = min(self.table_rows() + 4, rest.height // 2)
+            large, small = rows(rest, table_height if self.table_rows() else 1.2, 1.0)
+            upper, lower = columns(small, 1.0, 1.0)
+            below = large
+        return {listed: top, first: large, second: upper, third: lower} | dict.fromkeys(
+            fourth, below
+        )
 
     def _panel_reader(self, panel: RowPanel) -> Read:
         assert self._selected is not None

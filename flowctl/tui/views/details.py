@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 from math import ceil
@@ -17,8 +18,9 @@ from flowctl.output.presenters.kinds import sheet
 from flowctl.output.render.basics import lines as text
 from flowctl.output.render.basics.boxes import beside, fit
 from flowctl.output.render.basics.lines import Line, Span
-from flowctl.output.render.basics.table import Sheet, Table, builtin, single
-from flowctl.output.render.basics.text_width import pad, size
+from flowctl.output.render.basics.listing import table_lines
+from flowctl.output.render.basics.table import Sheet, builtin, single
+from flowctl.output.render.basics.text_width import size
 from flowctl.output.render.basics.tones import Tone, tone_of
 from flowctl.output.render.basics.yaml import to_yaml
 from flowctl.output.render.calls.callpage import call_lines
@@ -86,7 +88,7 @@ class Describe(TextView):
         if self._is_yaml:
             return [yaml_line(row) for row in to_yaml(_filled(single(value))).splitlines()]
 
-        return sheet_lines(value, self.pager.size.width - 1)
+        return [*sheet_lines(value, self.pager.size.width - 1)]
 
     def on_resize(self) -> None:
         """Arrange the properties for the new width."""
@@ -198,11 +200,6 @@ def _about(view: TextView) -> Target:
     return view.location.about
 
 
-def sheet_lines(shown: Sheet, width: int = 0) -> list[Line]:
-    """Return everything about one object as lines; its properties fill `width` in columns."""
-    return list(_sheet_lines(shown, width))
-
-
 def _property_lines(properties: Sequence[tuple[str, str]]) -> list[Line]:
     widest = max((len(key) for key, _ in properties), default=0)
     return [
@@ -227,35 +224,18 @@ def _in_columns(properties: Sequence[tuple[str, str]], width: int) -> list[Line]
     return _property_lines(properties)
 
 
-def _sheet_lines(shown: Sheet, width: int) -> Iterator[Line]:
+def sheet_lines(shown: Sheet, width: int, table_width: int = sys.maxsize) -> Iterator[Line]:
+    """Yield everything about one object; its properties fill `width` in columns."""
     yield from _in_columns(shown.properties, width)
     for title, table in shown.tables:
         yield from (text.EMPTY, text.line((title, Tone.HEAD)))
-        yield from _table_lines(table)
+        rows = (
+            table_lines(table, table_width - 2) if table.rows else [text.line(("none", Tone.DIM))]
+        )
+        yield from (text.line("  ", *row.spans) for row in rows)
     for title, body in shown.texts:
         yield from (text.EMPTY, text.line((title, Tone.HEAD)))
         yield from (text.line(f"  {printable(row)}") for row in body.splitlines())
-
-
-def _table_lines(table: Table) -> Iterator[Line]:
-    if not table.rows:
-        yield text.line(("  none", Tone.DIM))
-        return
-    kept = [n for n, column in enumerate(table.columns) if not column.wide]
-    sizes = [max(len(table.columns[n].title), *(len(row[n]) for row in table.rows)) for n in kept]
-    titles = [table.columns[n].title for n in kept]
-    yield text.line((_pad_cells(titles, sizes), Tone.DIM))
-    for row, document in zip(table.rows, table.items, strict=True):
-        pieces: list[tuple[str, Tone]] = [("  ", Tone.PLAIN)]
-        for n, cells in zip(kept, sizes, strict=True):
-            key = table.columns[n].key
-            pieces.append((pad(printable(row[n]), cells), tone_of(key, document.get(key))))
-            pieces.append(("  ", Tone.PLAIN))
-        yield text.line(*pieces)
-
-
-def _pad_cells(cells: Sequence[str], sizes: Sequence[int]) -> str:
-    return "  " + "  ".join(cell.ljust(size) for cell, size in zip(cells, sizes, strict=True))
 
 
 def _filled(document: Any) -> Any:

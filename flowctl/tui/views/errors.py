@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from flowctl.base.text.formatting import plural
+from flowctl.features.monitoring.views.row_panels import charts_panel
 from flowctl.model.addresses import SocketName, address_of, dead_queue, queue_of, socket_prefix
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
@@ -162,6 +163,10 @@ def _error_kind(row: Row) -> failures.ErrorKind:
     return row.network, SocketName(socket), exception
 
 
+def _socket_of(row: Row) -> Target:
+    return Target("socket", row.name.partition(" ")[0], row.network)
+
+
 class _Reading(NamedTuple):
     """The errors as they were read."""
 
@@ -190,6 +195,7 @@ class Failures(DetailedList):
             RowPanel("traceback", self._read_latest, self._trace_lines, failed_call.place_text),
             RowPanel("code", self._read_latest, failed_call.code_lines, failed_call.version_text),
             RowPanel("input", self._read_latest, failed_call.input_lines),
+            charts_panel(self, _socket_of, ["messages"]),
         )
 
     @staticmethod

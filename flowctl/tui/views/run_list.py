@@ -316,6 +316,7 @@ class Runs(ListView):
         super().__init__(location)
         self._summary_panel = Canvas().add_class("summary")
         self._width = 0
+        self._longest_summary = 6
 
     @staticmethod
     def actions() -> tuple[Action, ...]:
@@ -508,9 +509,12 @@ class Runs(ListView):
         """Summarize the selected run below the list."""
         if self._summary_panel.is_attached:
             width, height = self.size
-            # A fixed height keeps the rows in their places while the cursor moves.
-            room = max(height // 3, min(height - len(self.grid.rows) - 5, _SUMMARY_ROWS))
-            lines = run_lists.fitted(self._summary(width - 4), width - 4, room)
+            summary = self._summary(width - 4)
+            # It never shrinks, so that the rows keep their places while the cursor moves.
+            self._longest_summary = max(self._longest_summary, len(summary))
+            spare = min(height - len(self.grid.rows) - 5, _SUMMARY_ROWS)
+            room = max(min(height // 3, self._longest_summary), spare)
+            lines = run_lists.fitted(summary, width - 4, room)
             self._summary_panel.styles.height = room if lines else 0
             self._summary_panel.paint(lines)
         super().paint_frame()

@@ -15,13 +15,12 @@ from flowctl.output.render.basics.listing import (
     Row,
     SortOrder,
     arrange,
-    cut,
     fit,
     follow,
     order_by,
+    place_cells,
     widths,
 )
-from flowctl.output.render.basics.text_width import pad
 from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.widgets.canvas import Scrollable
 
@@ -132,7 +131,7 @@ class Grid(Scrollable):
             if column.key and column.key == self.order.column:
                 title += "▼" if self.order.reverse else "▲"
             shown.append(title)
-        return Line((Span(" "), *_place_cells(slots, shown, [Tone.TITLE] * len(slots))))
+        return Line((Span(" "), *place_cells(slots, shown, [Tone.TITLE] * len(slots))))
 
     def _line(self, row: Row, slots: list[ColumnSlot]) -> Line:
         cells = [row.cells[slot.index] for slot in slots]
@@ -143,7 +142,7 @@ class Grid(Scrollable):
                 at = keys.index(chip[0])
                 cells[at] = chip[1]
                 tones[at] = Tone.CHIP
-        return self.decorated(row, _place_cells(slots, cells, tones))
+        return self.decorated(row, place_cells(slots, cells, tones))
 
     def decorated(self, row: Row, spans: Sequence[Span]) -> Line:
         """Return the line of a row with its mark and the cursor."""
@@ -232,15 +231,3 @@ class Grid(Scrollable):
             if x >= slot.x:
                 self.sort(order_by(self.board.columns, slot.key, self.order))
                 return
-
-
-def _place_cells(slots: list[ColumnSlot], cells: list[str], tones: list[Tone]) -> list[Span]:
-    """Return cells at the positions of their columns."""
-    spans = []
-    x = 0
-    for slot, cell, tone in zip(slots, cells, tones, strict=True):
-        text = cut(cell, slot.width, slot.key)
-        text = pad(text, slot.width, right=slot.right)
-        spans += [Span(" " * (slot.x - x)), Span(text, tone)] if slot.x > x else [Span(text, tone)]
-        x = slot.x + slot.width
-    return spans

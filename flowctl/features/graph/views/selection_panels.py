@@ -11,7 +11,6 @@ import re
 from collections.abc import Callable, Collection, Sequence
 from functools import lru_cache, partial
 from itertools import islice
-from math import isclose
 
 from msgspec.structs import replace
 
@@ -227,7 +226,7 @@ class SelectionPanels:
             ):
                 shown = [_ending_with(chart, numbers) for chart in shown]
             shown = [*map(_without_blips, shown)]
-            shown = [*map(_essential, shown)] if width < _ROOMY else shown
+            shown = [*map(charts.essential, shown)] if width < _ROOMY else shown
             return charts.stack(shown, width, height, ascii_only=self._is_ascii)
         return centered("no data yet; the scheduler records it", width, height)
 
@@ -309,17 +308,6 @@ def _without_blips(chart: Chart) -> Chart:
         if series.name != "waiting" or any((v or 0) > _FEW for v in series.values)
     )
     return replace(chart, series=tuple(shown))
-
-
-def _essential(chart: Chart) -> Chart:
-    """Return a chart without series that are zero, lie between others, or cover the first."""
-    totals = {series.name: sum(filter(None, series.values)) for series in chart.series}
-    keeps_up = isclose(totals.get("in", 0), totals.get("out", 0), rel_tol=0.05)
-    hidden = ("p95", "in") if keeps_up else ("p95",)
-    shown = tuple(
-        series for series in chart.series if totals[series.name] and series.name not in hidden
-    )
-    return replace(chart, series=shown or chart.series[:1])
 
 
 def _read_hosts(control: Control) -> tuple[list[Agent], Chart | None]:

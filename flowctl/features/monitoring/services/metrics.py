@@ -7,13 +7,14 @@ sample. Traffic is recorded as counts, which are added for each step of a chart.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from functools import partial
 from math import ceil
 from typing import NamedTuple
 
 from flowctl.errors import NotFound
+from flowctl.features.monitoring.rules.task_usage import CPU, ESTIMATED_PEAK, PEAK
 from flowctl.model.addresses import (
     Address,
     QueueName,
@@ -64,7 +65,10 @@ _SERIES: dict[str, tuple[Unit, dict[str, str]]] = {
     "usage": (Unit.PERCENT, {"CPU": "cpu", "memory": "memory", "disk": "disk"}),
     "load": (Unit.NUMBER, {"load": "load"}),
     "cpu": (Unit.PERCENT, {"CPU": "cpu"}),
-    "memory": (Unit.BYTES, {"memory": "memory"}),
+    "memory": (
+        Unit.BYTES,
+        {"memory": "memory", "peak memory": PEAK, "~peak memory": ESTIMATED_PEAK},
+    ),
     "executors": (Unit.NUMBER, {"busy": "busy"}),
 }
 """The unit of each chart, and the metric of each of its series."""
@@ -98,6 +102,14 @@ class Steps(NamedTuple):
     def place(self, at: float) -> float:
         """Return how many steps after the beginning a moment is."""
         return (at - self.begin) / (self.end - self.begin) * self.number
+
+    def spread(self, until: float, seconds: float) -> Iterator[tuple[int, float]]:
+        """Yield the steps of a period, each with the rate per second that a count of 1 adds."""
+        first = self.place(until - seconds)
+        last = self.place(until)
+        length = (self.end - self.begin) / self.number
+        for step in range(max(0, int(first)), min(self.number, ceil(last))):
+            yield step, (min(last, step + 1) - max(first, step)) / (last - first) / length
 
 
 class SampleCache:
@@ -258,7 +270,7 @@ def _read(
         names = [row.name for row in queues.rows_of(control, network) if row.reader in working]
     else:
         names = _queues_of(control, kind, name)
-        metrics = [*metrics, "in", "out"]
+        metrics += ["in", "out", *([CPU, PEAK, ESTIMATED_PEAK] if kind == "socket" else [])]
 
     return sorted(
         processor_samples + read("queue", names, metrics, since), key=lambda sample: sample.at
@@ -313,6 +325,8 @@ def _measure(
     }
     if len(parts["duration"]) > 1:  # means cannot be added
         del by_metric["duration"]
+    if by_metric.keys() & {CPU, PEAK, ESTIMATED_PEAK}:
+        by_metric["cpu"] = _cpu_percent(samples, steps, interval)
 
     by_metric |= _rates(samples, steps, by_metric, [name for name in _COUNTS if name in needed])
     return by_metric | (_durations(samples, steps) if "duration" in needed else {})
@@ -330,16 +344,11 @@ def _rates(
 
     A step without traffic has zero if depths were recorded in it.
     """
-    seconds = (steps.end - steps.begin) / steps.number
     sums: dict[int, list[float]] = defaultdict(lambda: [0.0] * len(names))
     for sample in samples:
         if traffic := sample.traffic:
-            at = sample.at.timestamp()
             counts = [getattr(traffic, name) for name in names]
-            first = steps.place(at - traffic.seconds)
-            last = steps.place(at)
-            for step in range(max(0, int(first)), min(steps.number, ceil(last))):
-                share = (min(last, step + 1) - max(first, step)) / (last - first) / seconds
+            for step, share in steps.spread(sample.at.timestamp(), traffic.seconds):
                 row = sums[step]
                 for index, count in enumerate(counts):
                     row[index] += count * share
@@ -356,6 +365,16 @@ def _rates(
         )
 
     return rates
+
+
+def _cpu_percent(samples: Sequence[Sample], steps: Steps, interval: float) -> Values:
+    """Return the CPU time of a task in percent of one core; an idle task has no samples."""
+    percents = [0.0] * steps.number
+    for sample in samples:
+        if sample.metric == CPU:
+            for step, share in steps.spread(sample.at.timestamp(), interval):
+                percents[step] += 100 * sample.value * share
+    return tuple(round(percent, 1) for percent in percents)
 
 
 def _durations(samples: Sequence[Sample], steps: Steps) -> dict[str, Values]:

@@ -30,8 +30,12 @@ class HostsView(DetailedList):
     period = 2.0
 
     def panels(self) -> Sequence[RowPanel]:
-        """Return the charts and details of the selected host."""
-        return row_panels.details_panel(self), row_panels.charts_panel(self)
+        """Return the executors, details and charts of the selected host."""
+        return *row_panels.OF_HOST, row_panels.charts_panel(self, self.row_target)
+
+    def table_rows(self) -> int:
+        """Return the most executors of a host."""
+        return max(1, *(int(row.document["given"]) for row in self.grid.rows))
 
     def reader(self) -> Read:
         """Read the hosts with their recent metrics."""

@@ -41,8 +41,8 @@ class Queues(DetailedList):
         return _QueueGrid()
 
     def panels(self) -> Sequence[RowPanel]:
-        """Return the charts and details of the selected queue."""
-        return row_panels.charts_panel(self), row_panels.details_panel(self)
+        """Return the charts, tags and details of the selected queue."""
+        return row_panels.charts_panel(self, self.row_target), *row_panels.OF_QUEUE
 
     def reader(self) -> Read:
         """Read the queues with their rates."""

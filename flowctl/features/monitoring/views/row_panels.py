@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 
+from msgspec.structs import replace
+
+from flowctl.output.render.basics.listing import in_order
 from flowctl.features.monitoring.services import metrics
 from flowctl.features.monitoring.text.stats import span_text
 from flowctl.model.addresses import SocketName, processor_of
@@ -13,27 +16,37 @@ from flowctl.model.summaries import Activity, LatestFailure
 from flowctl.output.presenters.kinds import sheet
 from flowctl.output.render.basics import charts
 from flowctl.output.render.basics.boxes import centered
-from flowctl.output.render.basics.lines import Line
-from flowctl.output.render.basics.listing import Row
+from flowctl.output.render.basics.lines import Line, line, wrap_words
+from flowctl.output.render.basics.listing import Row, table_lines
+from flowctl.output.render.basics.table import Sheet, Table
+from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.calls.activity import call_lines, failure_lines
+from flowctl.output.render.cluster.executors import executors
 from flowctl.services.calls import activity
+from flowctl.services.cluster import fleet
+from flowctl.services.control import Control
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.detailed_list import RowPanel
 from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.targets import Target
 from flowctl.tui.views.details import sheet_lines
 
 
-def charts_panel(view: ListView) -> RowPanel:
-    """Return the panel with the charts of the selected object."""
+_SHOWN = ("messages", "waiting", "duration", "cpu", "memory", "usage", "load")
+
+
+def charts_panel(view: ListView, about: Callable[[Row], Target], only: Sequence[str] = _SHOWN) -> RowPanel:
+    """Return the panel with the charts of the object that a row is about."""
 
     def reader(row: Row) -> Read:
-        target = view.row_target(row)
-        return lambda control: [*metrics.charts(control, target.kind, target.address).values()]
+        target = about(row)
+        read = partial(metrics.charts, kind=target.kind, name=target.address, only=only)
+        return lambda control: [*read(control).values()]
 
     def lines(recorded: Sequence[Chart], width: int, height: int) -> list[Line]:
         if not recorded:
             return centered("no data yet; the scheduler records it", width, height)
-        return charts.stack(recorded, width, height, ascii_only=view.main_screen.cockpit.ascii)
+        return charts.tiled(recorded, width, height, ascii_only=view.main_screen.cockpit.ascii)
 
     def note(recorded: Sequence[Chart]) -> str:
         return span_text(recorded[0], metrics.RECENT) if recorded else ""
@@ -41,14 +54,43 @@ def charts_panel(view: ListView) -> RowPanel:
     return RowPanel("charts", reader, lines, note, every=3)
 
 
-def details_panel(view: ListView) -> RowPanel:
-    """Return the panel with what `flowctl show` prints about the selected object."""
+def _sheet_reader(kind: str) -> Callable[[Row], Read]:
+    return lambda row: lambda control: sheet(control, kind, row.name)
 
-    def reader(row: Row) -> Read:
-        target = view.row_target(row)
-        return lambda control: sheet(control, target.kind, target.address)
 
-    return RowPanel("details", reader, lambda shown, width, _: sheet_lines(shown, width), every=3)
+def _detail_lines(shown: Sheet, width: int, _height: int) -> list[Line]:
+    """Return what `flowctl show` prints, without the tags: they have their own panel."""
+    tables = tuple(titled for titled in shown.tables if titled[1].kind != "tags")
+    lines = sheet_lines(replace(shown, tables=tables), width, width)
+    return [piece for row in lines for piece in wrap_words(row, width) or [row]]
+
+
+def _tags(queue: Sheet) -> Table | None:
+    return next((table for _, table in queue.tables if table.kind == "tags"), None)
+
+
+def _tag_lines(queue: Sheet, width: int, height: int) -> list[Line]:
+    if tags := _tags(queue):
+        notes = [row for cut in tags.cuts for row in wrap_words(line((cut.note, Tone.DIM)), width)]
+        return [*table_lines(tags, width), *notes]
+
+    if queue.document["role"] == "dead":
+        return centered("dead letters; the tab Errors shows what they share", width, height)
+    return centered("no tags on record" if queue.document["waiting"] else "empty", width, height)
+
+
+def _tags_note(queue: Sheet) -> str:
+    tags = _tags(queue)
+    return tags.cuts[0].note if tags and tags.cuts else ""
+
+
+def _executors(control: Control, agent: str) -> Table:
+    table = executors(fleet.workers(control, agent=agent), control.clock.now())
+    return in_order(table, ("pid", "task", "call_id", "started_at", "memory"))
+
+
+def _executor_lines(table: Table, width: int, height: int) -> list[Line]:
+    return table_lines(table, width) if table.rows else centered("no executors", width, height)
 
 
 def _subject(row: Row) -> activity.Subject:
@@ -74,4 +116,19 @@ OF_TASK = (
         _failure_lines,
         every=3,
     ),
+)
+_read_queue = _sheet_reader("queue")
+OF_QUEUE = (
+    RowPanel("backlog by tag", _read_queue, _tag_lines, _tags_note, every=3),
+    RowPanel("details", _read_queue, _detail_lines, every=3),
+)
+OF_HOST = (
+    RowPanel(
+        "executors",
+        lambda row: partial(_executors, agent=row.name),
+        _executor_lines,
+        lambda table: table.footer or "the oldest call first",
+        every=1,
+    ),
+    RowPanel("details", _sheet_reader("agent"), _detail_lines, every=3),
 )

@@ -9,7 +9,9 @@ from dataclasses import replace
 from flowctl.features.monitoring.pages.task_loads import TaskTable
 from flowctl.features.monitoring.views import row_panels
 from flowctl.output.presenters import wording
+from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.listing import Board, Row, board
+from flowctl.output.render.basics.tones import Tone
 from flowctl.portable.tasks.application_names import is_for_other_tasks
 from flowctl.services.control import Control
 from flowctl.services.networks import task_names
@@ -19,6 +21,8 @@ from flowctl.tui.core.listview import with_task_names
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
 
+_PERIOD = "CPU time and peak MEM of the last 5m"
+_ROOMY = 120
 _LONG_NAME = 24
 """Cells above which a name is cut on a screen of 80 columns."""
 
@@ -59,7 +63,7 @@ class Tasks(DetailedList):
 
     def panels(self) -> Sequence[RowPanel]:
         """Return the charts, calls and failures of the selected task."""
-        return row_panels.charts_panel(self), *row_panels.OF_TASK
+        return row_panels.charts_panel(self, self.row_target), *row_panels.OF_TASK
 
     def reader(self) -> Read:
         """Read the tasks with their figures."""
@@ -72,6 +76,11 @@ class Tasks(DetailedList):
             return _with_short_names(with_task_names(board(tasks), names))
 
         return read
+
+    def heading(self) -> list[Span]:
+        """Add the period of the figures, or what `~` means."""
+        note = self.grid.board.footer or (_PERIOD if self.size.width >= _ROOMY else "")
+        return [*super().heading(), Span(note and f"  {note}", Tone.DIM)]
 
     def row_target(self, row: Row) -> Target:
         """Return the socket of a task."""

@@ -8,14 +8,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from itertools import product
-from math import floor, log, log10
+from math import floor, isclose, log, log10
 from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from flowctl.base.text.braille import line_masks
 from flowctl.base.text.formatting import NOTHING, clock_time, count, duration, printable, size
 from flowctl.model.cluster.charts import Chart, Series, Unit
 from flowctl.output.render.basics import text_width
-from flowctl.output.render.basics.boxes import centered, fit
+from flowctl.output.render.basics.boxes import beside, centered, fit
 from flowctl.output.render.basics.lines import EMPTY, Line, Span, join_cells, line
 from flowctl.output.render.basics.release_marks import (
     Cells,
@@ -35,6 +37,7 @@ LEAST_HEIGHT = 5
 _GOOD_HEIGHT = 8
 NO_DATA = "no data yet"
 _LEAST_WIDTH = 22
+_TWO_COLUMNS = 70
 _PLAIN_MARKS = "#*ox"
 _ROUND = (1, 1.5, 2, 3, 4, 5, 6, 8, 10)
 _LEAST_TOPS = {Unit.PERCENT: 100.0, Unit.SECONDS: 0.001}
@@ -183,6 +186,35 @@ def stack(
         for n, chart in enumerate(charts[:number])
         for row in draw(chart, width, (height + number - 1 - n) // number, ascii_only=ascii_only)
     ]
+
+
+def tiled(
+    charts: Sequence[Chart], width: int, height: int, *, ascii_only: bool = False
+) -> list[Line]:
+    """Return as many charts as possible: in two columns, or each as a sparkline."""
+    charts = [c for c in charts if any(any(series.values) for series in c.series)] or charts[:1]
+    if len(charts) > 1 and height < 2 * (LEAST_HEIGHT + 1):
+        charts = [*map(essential, charts)]
+        if sum(len(chart.series) for chart in charts) > height:
+            charts = [replace(chart, series=chart.series[:1]) for chart in charts]
+    elif len(charts) > max(2, height // _GOOD_HEIGHT) and width >= _TWO_COLUMNS:
+        left, right = (
+            stack([*map(essential, charts[n::2])], width // 2 - 1, height, ascii_only=ascii_only)
+            for n in (0, 1)
+        )
+        return beside([fit(row, width // 2 + 1) for row in left], right)
+    return stack(charts, width, height, ascii_only=ascii_only)
+
+
+def essential(chart: Chart) -> Chart:
+    """Return a chart without series that are zero, lie between others, or cover the first."""
+    totals = {series.name: sum(filter(None, series.values)) for series in chart.series}
+    keeps_up = isclose(totals.get("in", 0), totals.get("out", 0), rel_tol=0.05)
+    hidden = ("p95", "in") if keeps_up else ("p95",)
+    shown = tuple(
+        series for series in chart.series if totals[series.name] and series.name not in hidden
+    )
+    return replace(chart, series=shown or chart.series[:1])
 
 
 class _Row(NamedTuple):

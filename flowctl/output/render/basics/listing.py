@@ -27,8 +27,9 @@ from flowctl.output.render.basics.columns import (
     value_at,
 )
 from flowctl.output.render.basics.filters import EVERYTHING, Filter, parse
+from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.table import Column, Document, Table
-from flowctl.output.render.basics.text_width import begin, end, size
+from flowctl.output.render.basics.text_width import begin, end, pad, size
 from flowctl.output.render.basics.tones import Tone, is_fault, tone_in
 
 GAP = 2
@@ -268,6 +269,31 @@ def fit(
     return slots
 
 
+def place_cells(slots: list[ColumnSlot], cells: Sequence[str], tones: Sequence[Tone]) -> list[Span]:
+    """Return cells at the positions of their columns."""
+    spans = []
+    x = 0
+    for slot, cell, tone in zip(slots, cells, tones, strict=True):
+        text = cut(cell, slot.width, slot.key)
+        text = pad(text, slot.width, right=slot.right)
+        spans += [Span(" " * (slot.x - x)), Span(text, tone)] if slot.x > x else [Span(text, tone)]
+        x = slot.x + slot.width
+    return spans
+
+
+def table_lines(table: Table, width: int) -> list[Line]:
+    """Return the titles and rows of a table, in the columns that fit."""
+    listed = board(table)
+    slots = fit(listed, widths(listed, listed.rows, {}), width)
+    titles = [column.title for column in listed.columns], [Tone.TITLE] * len(listed.columns)
+
+    lines = []
+    for cells, tones in (titles, *((row.cells, row.tones) for row in listed.rows)):
+        spans = place_cells(slots, [cells[s.index] for s in slots], [tones[s.index] for s in slots])
+        lines.append(Line(tuple(spans)))
+    return lines
+
+
 def _is_uninformative(whole: Board, shown: Sequence[Row], index: int, key: str) -> bool:
     """Return whether a column is empty, or names the same network in all rows."""
     if all(row.cells[index] == NOTHING for row in [*shown[:_SAMPLE], *shown[-1:]]):
@@ -300,7 +326,7 @@ _LEAST_SENTENCE = 16
 """The room below which a sentence in the last column is omitted rather than cut."""
 _FIRST = frozenset(
     {"name", "status", "ready", "waiting", "error", "reason", "failure", "object", "what"}
-    | {"places", "value"}
+    | {"places", "value", "verdict", "cpu_seconds", "peak_memory", "line"}
 )
 
 
@@ -325,6 +351,7 @@ _SENTENCES = frozenset(
         "places",
         "value",
         "tags",
+        "line",
     }
 )
 """The keys of the columns that `cut` treats as sentences."""

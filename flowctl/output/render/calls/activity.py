@@ -30,6 +30,8 @@ _FIELD = re.compile(r'(?:, ?)?"(\w+)": ?(?:"([\w.@-]+)")?')
 _ENVELOPE = re.compile(r'(?:, ?)?"\$(?:celery|django)": ?\{.*')
 """The last entry of the input of such a task, which is no argument."""
 _PLACE = re.compile(r'  File "(.*)", line (\d+), in (.*)')
+_CACHED_PROJECT = re.compile(r'(?<=File ")[^"]*/[0-9a-f]{40}-project/')
+"""The folder into which a host has unpacked the user's project."""
 _PREFIX_WIDTH = len("12:00:00 ✓ 29.1ms ")
 _INPUT_BYTES = 4_000
 _INPUT_LINES = 200
@@ -159,9 +161,10 @@ def _cause_texts(explained: Explanation) -> list[str]:
 
 def _fit_traceback_line(row: Line, width: int) -> list[Line]:
     """Return a line of a traceback within a width, without carets; a long path loses its start."""
-    text = row.text
+    text = _CACHED_PROJECT.sub("", row.text)
     if not text.strip(" ^~"):
         return []
+    row = row if text == row.text else line((text, Tone.DIM))
     if len(text) <= width:
         return [row]
     if place := _PLACE.fullmatch(text):

@@ -50,9 +50,10 @@ EXECUTORS = (
 
 
 def executors(workers: Iterable[Worker], now: datetime) -> Table:
-    """Return the executors of some workers, as these have last reported them."""
+    """Return the executors of some workers, as last reported; the oldest call first."""
     reports = [(worker, worker.call_report) for worker in workers if worker.call_report]
     rows = [_Row(worker, one) for worker, report in reports for one in report.executors or ()]
+    rows.sort(key=lambda row: (not row.executor.started_at, row.executor.started_at or now))
 
     older = [worker.name for worker, report in reports if report.executors is None]
     footer = (
