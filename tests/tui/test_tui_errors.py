@@ -8,6 +8,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import cancellations, failed_calls
 from flowctl.services.queues import queues
+from flowctl.tui.app import CockpitOptions
 from flowctl.tui.widgets.textual_internals import cells
 from tests.support import stores
 from tests.support.screen import Home, Screen
@@ -74,6 +75,21 @@ def test_all_failures_of_a_group_are_retried(failed: Home) -> None:
     bodies = {message.body for message in queues.peek(failed.control, "shop.parse.do")}
     assert bodies == {b"[0]", b"[1]", b"[2]"}
     assert len(queues.peek(failed.control, "shop.mail.do")) == 1
+
+
+@pytest.mark.slow
+def test_a_typed_retry_runs_only_after_a_confirmation(failed: Home) -> None:
+    async def play(screen: Screen) -> None:
+        screen.main_screen.run_command("errors retry --type KeyError")
+        await screen.until_shows("runs functions again")
+        await screen.press("n")
+        assert screen.main_screen.view.view_name == "overview"
+
+        screen.main_screen.run_command("errors retry --type KeyError")
+        await screen.press("y")
+        assert screen.main_screen.view.command() == "flowctl errors retry --type KeyError"
+
+    failed.play(play, wishes=CockpitOptions(shell={"errors": ""}))
 
 
 @pytest.mark.slow

@@ -17,23 +17,14 @@ from flowctl.features.editor.rules import form
 from flowctl.features.editor.rules.form import Field, Setting
 from flowctl.features.editor.rules.form_document import Path
 from flowctl.features.editor.views.form import Form
-from flowctl.features.editor.views.network_editor import NetworkEditor
+from flowctl.features.editor.views.network_editor import DELETIONS, NetworkEditor
 from flowctl.features.graph.drawing.cursor import Item
 from flowctl.model.networks.flow import NetworkSpec, Source, SourceKind
 from flowctl.services.daemons.host_limits import usable_cores
-from flowctl.services.networks import network_edits
-from flowctl.services.networks.network_edits import Edit
 from flowctl.tui.commands.editing import open_editor
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.code_panel import Page
-
-_DELETE: dict[str, Callable[[str], Edit]] = {
-    "processor": network_edits.without_processor,
-    "socket": network_edits.without_socket,
-    "plug": network_edits.without_plug,
-}
-"""How to delete the objects that others refer to."""
 
 
 class SettingsEditor:
@@ -125,8 +116,8 @@ class DraftSettings:
         setting = form.set_text(before, path, field, text, self._waiting)
         kind, name, rest = form.object_at(setting.path)
         is_deleted = setting.value is UNSET and not rest and bool(form.fields(before, setting.path))
-        if is_deleted and kind in _DELETE:
-            self._editor.edit(self._network, f"delete {name}", _DELETE[kind](name))
+        if is_deleted and kind in DELETIONS:
+            self._editor.edit(self._network, f"delete {name}", DELETIONS[kind](name))
             return path
         self.apply(setting)
         if field.is_new and setting.value == {}:
@@ -148,6 +139,7 @@ class DraftSettings:
         if not rest:
             description = f"{'delete' if settings[0].value is UNSET else 'add'} {kind} {name}"
         item = Item(name) if kind == "processor" and not rest else None
+
         try:
             self._editor.edit(
                 self._network, description, partial(self._apply_settings, settings), item
@@ -161,6 +153,7 @@ class DraftSettings:
             self._waiting = settings
             self.problem = str(replace(problem, path=place))
             return
+
         # A new object without settings may be left out of the recipe; it waits for its first one.
         is_missing = setting.value == {} and not form.fields(self._spec, setting.path)
         self._waiting = settings if is_missing else ()
