@@ -1,16 +1,21 @@
 """The panels below the lists of tasks, errors, queues and hosts follow the cursor without a key."""
 
+import re
 from datetime import timedelta
 
 import pytest
 
-from flowctl.model.cluster.journal import Difference, Entry
+from flowctl.features.monitoring.rules import task_usage
 from flowctl.model.calls.inputs import keep
-from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.messages import Failure, SendOptions
 from flowctl.model.calls.values import Value
-from flowctl.model.cluster.reports import Sample
-from flowctl.model.states import CallStatus
-from flowctl.services.queues import queues
+from flowctl.model.cluster.fleet import CallReport, ExecutorReport
+from flowctl.model.cluster.journal import Difference, Entry
+from flowctl.model.cluster.placement import Create
+from flowctl.model.cluster.reports import Sample, WorkerBeat
+from flowctl.model.states import CallStatus, WorkerStatus
+from flowctl.services.calls import calls
+from flowctl.services.queues import backlog_tags, queues
 from tests.support import stores
 from tests.support.screen import Home, Screen
 
@@ -103,3 +108,100 @@ def test_a_panel_is_enlarged_and_the_keys_still_act_on_the_row(failed: Home) -> 
         await screen.until_shows("--socket parse.do --type KeyError")
 
     failed.play(play)
+
+
+@SIZES
+def test_a_task_shows_its_cpu_time_and_memory(failed: Home, size: tuple[int, int]) -> None:
+    store = failed.control.store
+    queue = store.flows.socket("parse.do", "shop").queue
+    used = ((task_usage.CPU, 4.0), (task_usage.PEAK, float(300 << 20)))
+    store.scheduling.sample(
+        [Sample(at=failed.clock.now(), kind="queue", object=queue, metric=metric, value=value) for metric, value in used]
+    )  # fmt: skip
+
+    async def play(screen: Screen) -> None:
+        await select(screen, "tasks", "parse")
+        await screen.until_shows("peak memory")
+
+        assert re.search(r"CPU +MEM .*VERDICT", screen.text)
+        assert re.search(r"parse.* 4s +300 MiB", screen.text)
+        assert re.search(r"CPU\D+80%", screen.text)
+        assert re.search(r"peak memory.* 300 MiB", screen.text)
+
+    failed.play(play, size=size)
+
+
+@SIZES
+def test_a_host_shows_its_executors_with_the_oldest_call_first(
+    home: Home, size: tuple[int, int]
+) -> None:
+    def busy(pid: int, seconds: int, line: str) -> ExecutorReport:
+        started_at = home.clock.now() - timedelta(seconds=seconds)
+        return ExecutorReport(
+            pid=pid, state="busy", calls=1, call_id=f"{pid}" * 8, socket="parse.do",
+            started_at=started_at, line=line, memory=90 << 20,
+        )  # fmt: skip
+
+    by_host = {
+        "h1": (busy(1111, 2, ""), busy(2222, 300, "shop.py:7 in do")),
+        "h2": (busy(3333, 9, "mail.py:4 in do"),),
+    }
+    store = home.control.store
+    for host, executors in by_host.items():
+        stores.beat(store, host)
+        where = {"network": "shop", "processor": "parse", "agent": host, "deployment": f"on-{host}"}
+        store.fleet.place([Create(**where, concurrency=2)], term=None)
+        store.fleet.beat_worker(
+            WorkerBeat(
+                name=f"{host}.worker", **where, pid=1, executors=2, busy=2, restarts=0, cpu_percent=0.0,
+                memory=0, commit="", reason="", status=WorkerStatus.RUNNING,
+                call_report=CallReport(executors=executors),
+            )
+        )  # fmt: skip
+
+    async def play(screen: Screen) -> None:
+        await select(screen, "hosts", "h1")
+        await screen.until_shows("shop.py:7 in do")
+
+        assert re.search(r"parse.do +2{12} +5m +90 MiB .*shop.py:7 in do.*\n.*1{12}", screen.text)
+        assert "3333" not in screen.text
+
+    home.play(play, size=size)
+
+
+@SIZES
+@pytest.mark.parametrize("sample", [8, 1000])
+def test_a_queue_shows_whose_calls_wait_and_names_a_sample(
+    failed: Home, size: tuple[int, int], sample: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(backlog_tags, "SAMPLE", sample)
+    for task, customer in (("parse.do", "ann"), ("mail.do", "bob")):
+        socket = failed.control.store.flows.socket(task, "shop")
+        options = SendOptions().with_tags({"customer": customer})
+        calls.send(failed.control, socket, [calls.json_payload("1")] * 20, options)
+
+    async def play(screen: Screen) -> None:
+        await select(screen, "queues", "parse.do$")
+        await screen.until_shows("customer=ann")
+
+        assert re.search(r"customer=ann +~?20 +100%", screen.text)
+        assert ("a sample of 8" in screen.text) == (sample == 8)
+        assert "bob" not in screen.text
+
+    failed.play(play, size=size)
+
+
+def test_an_error_shows_the_releases_of_its_task_and_no_cache_folder(failed: Home) -> None:
+    trace = TRACE.format("TypeError").replace("shop.py", f"/cache/{'a' * 40}-project/src/shop.py")
+    failure = Failure(type="TypeError", message="bad row", traceback=trace)
+    made = stores.finished_commit(
+        "f" * 32, socket="parse.do", status=CallStatus.FAILED, failure=failure
+    )
+    failed.control.store.traffic.recorder.commit([made])
+
+    async def play(screen: Screen) -> None:
+        await select(screen, "errors", "TypeError")
+        await screen.until_shows('File "src/shop.py", line 1')
+        await screen.until_shows("shop@1↑")
+
+    failed.play(play, size=(150, 44))

@@ -8,6 +8,7 @@ from flowctl.features.graph.views.graph import Graph
 from flowctl.features.graph.views.past import Past
 from flowctl.features.graph.views.path import Path
 from flowctl.features.monitoring.views.clusters import Clusters
+from flowctl.features.monitoring.views.errors import Failures
 from flowctl.features.monitoring.views.flows import Networks
 from flowctl.features.monitoring.views.hosts import HostsView
 from flowctl.features.monitoring.views.monitor import Monitor
@@ -19,7 +20,6 @@ from flowctl.tui.core.view_tabs import About, ViewTab, view_of
 from flowctl.tui.views.approvals import Approvals
 from flowctl.tui.views.calls import CallsView
 from flowctl.tui.views.details import CommandOutput, Describe
-from flowctl.tui.views.errors import Failures
 from flowctl.tui.views.events import Events, History
 from flowctl.tui.views.lists import Listing
 from flowctl.tui.views.logs import Logs

@@ -7,7 +7,6 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from flowctl.output.render.basics.listing import in_order
 from flowctl.features.monitoring.services import metrics
 from flowctl.features.monitoring.text.stats import span_text
 from flowctl.model.addresses import SocketName, processor_of
@@ -17,7 +16,7 @@ from flowctl.output.presenters.kinds import sheet
 from flowctl.output.render.basics import charts
 from flowctl.output.render.basics.boxes import centered
 from flowctl.output.render.basics.lines import Line, line, wrap_words
-from flowctl.output.render.basics.listing import Row, table_lines
+from flowctl.output.render.basics.listing import Row, in_order, table_lines
 from flowctl.output.render.basics.table import Sheet, Table
 from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.calls.activity import call_lines, failure_lines
@@ -31,11 +30,12 @@ from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target
 from flowctl.tui.views.details import sheet_lines
 
-
 _SHOWN = ("messages", "waiting", "duration", "cpu", "memory", "usage", "load")
 
 
-def charts_panel(view: ListView, about: Callable[[Row], Target], only: Sequence[str] = _SHOWN) -> RowPanel:
+def charts_panel(
+    view: ListView, about: Callable[[Row], Target], only: Sequence[str] = _SHOWN
+) -> RowPanel:
     """Return the panel with the charts of the object that a row is about."""
 
     def reader(row: Row) -> Read:

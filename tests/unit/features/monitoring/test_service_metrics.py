@@ -3,6 +3,7 @@
 from datetime import timedelta
 from typing import Any
 
+from flowctl.features.monitoring.rules import task_usage
 from flowctl.features.monitoring.services import metrics, queue_rates
 from flowctl.features.monitoring.services.metrics import Steps, TimedValue, resample
 from flowctl.model.cluster.charts import Series, Values
@@ -177,3 +178,29 @@ def test_charts_have_the_releases_of_their_network_and_time(control: Control) ->
     ):
         assert marks(kind, name) == {("shop", 2)}
     assert marks("agent", "h1") == marks("cluster", "") == {("shop", 2), ("mail", 1)}
+
+
+def test_a_task_has_charts_of_its_own_cpu_time_and_memory(control: Control) -> None:
+    stores.apply(control.store, stores.shop())
+    (socket,) = control.store.flows.sockets("shop", "store")
+    bystander = control.store.flows.sockets("shop", "parse")[0]
+    now = control.clock.now()
+    recorded = (
+        (socket, 15, task_usage.PEAK, 1000.0),
+        (socket, 10, task_usage.CPU, 2.5),
+        (bystander, 5, task_usage.CPU, 5.0),
+        (bystander, 5, task_usage.PEAK, 9000.0),
+        (socket, 0, task_usage.CPU, 10.0),
+        (socket, 0, task_usage.PEAK, 3000.0),
+    )
+    control.store.scheduling.sample(
+        [
+            Sample(at=now - timedelta(seconds=ago), kind="queue", object=owner.queue, metric=metric, value=value)
+            for owner, ago, metric, value in recorded
+        ]
+    )  # fmt: skip
+
+    charts = metrics.charts(control, "socket", socket.address)
+
+    assert charts["cpu"].series == (Series("CPU", (50.0, 0.0, 200.0)),)
+    assert charts["memory"].series == (Series("peak memory", (1000.0, 1000.0, 3000.0)),)
