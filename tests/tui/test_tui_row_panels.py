@@ -181,7 +181,7 @@ def test_a_queue_shows_whose_calls_wait_and_names_a_sample(
         calls.send(failed.control, socket, [calls.json_payload("1")] * 20, options)
 
     async def play(screen: Screen) -> None:
-        await select(screen, "queues", "parse.do$")
+        await select(screen, "queues", "shop.parse.do")
         await screen.until_shows("customer=ann")
 
         assert re.search(r"customer=ann +~?20 +100%", screen.text)
