@@ -5,6 +5,7 @@ A panel reads only while it is visible, and only after the cursor has rested on 
 
 from __future__ import annotations
 
+from abc import abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
@@ -63,9 +64,9 @@ class DetailedList(ListView, Dashboard):
         self._pause: Timer | None = None
         self.set_tiles(Tile(self.view_name, self.grid, indent=1), *self._panels)
 
+    @abstractmethod
     def panels(self) -> Sequence[RowPanel]:
         """Return three or four panels; the first has the most room, and the fourth shares it."""
-        raise NotImplementedError
 
     def table_rows(self) -> int:
         """Return the rows of the first panel if it is a table, which needs the whole width."""
