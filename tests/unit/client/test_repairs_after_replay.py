@@ -5,7 +5,7 @@ import pytest
 from flowctl import parallel
 from flowctl.services.calls import failed_calls
 from flowctl.tui.core.targets import Target
-from flowctl.tui.views import calls, errors
+from flowctl.tui.registry import registry
 from tests.apps.billing_app import (
     BROKEN,
     DONE,
@@ -85,7 +85,7 @@ def test_the_cockpit_warns_before_a_deletion_frees_a_replayed_key(flow):
     handle = charge.options(key="k").send("a")
     BROKEN.clear()
     output(flow, "replay", handle.id)
-    actions = {action.id: action for action in (*calls.CHANGES, *errors.CHANGES)}
+    actions = registry()
     for kind, name in [("call", handle.id), ("failure", "tasks.charge ValueError")]:
         preview = actions[f"{kind}.forget"].effect.preview
         assert "frees" in str(preview(flow._control, Target(kind, name, "tenants")))
