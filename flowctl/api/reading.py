@@ -47,7 +47,12 @@ _LOGS_TIMEOUT = 3.0
 """Seconds to wait for the logs of other hosts."""
 _MORE_ROWS = "the parameter `rows` returns more"
 _NEXT_PAGE = "the parameter `page` returns the next"
-_PAGED_KINDS = ("call", "approval", "schedule")
+_MORE_OF_KIND = {
+    "call": _NEXT_PAGE,
+    "approval": _NEXT_PAGE,
+    "schedule": _NEXT_PAGE,
+    "join": "`flowctl ls joins -o json` lists all",
+}
 
 
 class _Answer(NamedTuple):
@@ -145,7 +150,7 @@ class ReadHandlers:
             ),
         )
         total = {"total": table.total} if kind == "call" else {}
-        return _listed(table, _NEXT_PAGE if kind in _PAGED_KINDS else _MORE_ROWS, **total)
+        return _listed(table, _MORE_OF_KIND.get(kind, _MORE_ROWS), **total)
 
     def _read_one(self, request: Request, control: Control) -> _Answer:
         kind = _kind_of_request(request)
@@ -156,9 +161,10 @@ class ReadHandlers:
         if kind == "version" and "@" not in name:
             return _versions_of(control, name, _query_number(request, "rows", ROWS, MAX_ROWS))
         try:
-            return _Answer(single(kinds.sheet(control, kind, name)))
+            sheet = kinds.sheet(control, kind, name)
         except InvalidInput as error:  # such as the beginning of several IDs
             raise NotFound(kind, name, message=error.message, remedy=error.remedy) from error
+        return _Answer(single(sheet), sheet.cuts)
 
     def _read_messages(self, request: Request, control: Control) -> _Answer:
         queue = queues.find(control, request.path_params["name"])

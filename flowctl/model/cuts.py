@@ -31,12 +31,20 @@ class Cut(NamedTuple):
         """Return the note; for a limit, with the way in which this interface raises it."""
         return f"{self.note}; {how_to_raise}" if self.is_limit else self.note
 
+    def referring_to(self, command: str) -> Cut:
+        """Return the cut of a list whose limit is fixed, with the command that shows more."""
+        return Cut(f"{self.note}; see {command}", self.part)
+
 
 class Bounded(NamedTuple, Generic[T]):
     """The rows of a bounded read; without cuts they are complete."""
 
     rows: list[T]
     cuts: tuple[Cut, ...] = ()
+
+    def referring_to(self, command: str) -> Bounded[T]:
+        """Return the same rows with a fixed limit, as `Cut.referring_to` describes."""
+        return Bounded(self.rows, tuple(cut.referring_to(command) for cut in self.cuts))
 
 
 def at_limit(rows: int, end: End = "newest", total: int = 0) -> Cut:

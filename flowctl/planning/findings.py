@@ -352,13 +352,15 @@ def incomplete_joins(joins: IncompleteJoins, now: datetime, runs: str, noun: str
     )
 
 
-def failed_runs(last: Call, count: int, remedy: str) -> Finding:
+def failed_runs(last: Call, count: int, remedy: str, *, is_cut: bool = False) -> Finding:
     """Return the finding about `count` runs that have failed without a dead letter.
 
-    `last` is the newest of their failures, to which `remedy` applies.
+    `last` is the newest of their failures, to which `remedy` applies. With `is_cut`, older
+    failures were not counted.
     """
     place = address_of(last.network, last.socket)
-    text = f"{plural(count, 'run')} failed without a dead letter, the last at {place}"
+    runs = f"at least {plural(count, 'run')}" if is_cut else plural(count, "run")
+    text = f"{runs} failed without a dead letter, the last at {place}"
     return Finding(
         "failed runs",
         Severity.WARNING,

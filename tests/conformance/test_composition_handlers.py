@@ -144,7 +144,7 @@ def test_a_task_that_raises_a_type_of_flowctl_fails_as_any_other(
         handle = body.send()
         waiting(flow)[kind].approve()
         assert (failure_of(handle), store.traffic.runs.state(handle.id).failed) == (kind, 1)
-        assert unhandled_failures.find(flow._control) == []
+        assert unhandled_failures.find(flow._control).rows == []
         BROKEN.clear()
         retry(flow)
         assert (handle.result(), status(store, handle)) == ((kind, kind), RunStatus.DONE)

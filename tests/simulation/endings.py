@@ -126,7 +126,7 @@ class Endings:
         if chosen:
             removed_failures.remove(control, chosen)
         left = {call.id for call in failed_calls.failures(control, which)}
-        left |= {call.id for call in unhandled_failures.find(control)}
+        left |= {call.id for call in unhandled_failures.find(control).rows}
         left |= {letter.id for letters in dead_letters(control).values() for letter in letters}
         if sockets := sorted(call.socket for call in chosen if call.id in left):
             yield Violation("a failure stays after `errors rm`", ", ".join(sockets))

@@ -137,7 +137,7 @@ def _read_failures(records: Records, control: Control, trial: Trial) -> None:
     for letters in dead_letters(control).values():
         records.letters |= {letter.id: letter for letter in letters}
     records.errors = failures.groups(control)
-    records.unhandled = {call.id for call in unhandled_failures.find(control)}
+    records.unhandled = {call.id for call in unhandled_failures.find(control).rows}
     for call in trial.retriable():
         records.retriable.add(call.id)
         if handled_failures.retry_warning(control, [call]):

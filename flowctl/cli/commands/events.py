@@ -18,6 +18,7 @@ from flowctl.cli.frame.output import (
     emit,
     is_whole,
     print_message,
+    report_cuts,
     show_lines,
     show_names,
     show_table,
@@ -147,7 +148,8 @@ def _listen(
     if since or not limit:
         after = _begin(control, since)
     else:
-        newest, after = stream.newest(control, event_filter, limit)
+        (newest, cuts), after = stream.newest(control, event_filter, limit)
+        report_cuts(flags, cuts)
         _print_events(control, session.flags, (document for _, document in newest))
     for documents in stream.follow(control, after, event_filter):
         _print_events(control, session.flags, documents)

@@ -325,7 +325,7 @@ def retry(
         call_filter = call_filter_of(control, since, before, tag, ran_by)
         choice = _choice_by_ids_or_filters(names, every, processor, socket, type_, call_filter)
         is_named = bool(names) and not of_runs
-        with _selected_failures(control, choice, of_runs=of_runs) as failed:
+        with _selected_failures(session, control, choice, of_runs=of_runs) as failed:
             chosen = failed
             if not is_named:
                 needs_input = input_ is None and not edit
@@ -361,18 +361,32 @@ def _retriable(
     return chosen
 
 
-def _failures(control: Control, choice: Choice) -> list[Call]:
-    chosen = failed_calls.failures(control, choice) + failed_calls.unrecorded(control, choice)
+def _recorded(session: Session, control: Control, choice: Choice) -> list[Call]:
+    """Return the recorded failures that one command changes."""
+    if choice.names:
+        return failed_calls.failures(control, choice)
+
+    chosen, cuts = bounded(partial(_newest_failures, control, choice), _MAX_SELECTED)
+    if cuts:
+        note = f"only {cuts[0].part} failures are selected; repeat the command for the others"
+        print_message(session.flags, note)
+    return chosen
+
+
+def _failures(session: Session, control: Control, choice: Choice) -> list[Call]:
+    chosen = _recorded(session, control, choice) + failed_calls.unrecorded(control, choice)
     if not chosen:
         _refuse_unknown(control, choice)
     return chosen
 
 
 @contextmanager
-def _selected_failures(control: Control, choice: Choice, *, of_runs: bool) -> Iterator[list[Call]]:
+def _selected_failures(
+    session: Session, control: Control, choice: Choice, *, of_runs: bool
+) -> Iterator[list[Call]]:
     """Yield the selected failures, or those of the named runs; a run without any is an error."""
     if not of_runs:
-        yield _failures(control, choice)
+        yield _failures(session, control, choice)
         return
     from flowctl.services.runs import run_calls
 
@@ -404,7 +418,7 @@ def rm(
     with session.control() as control:
         call_filter = call_filter_of(control, since, before, tag, ran_by)
         choice = _choice_by_ids_or_filters(names, every, processor, socket, type_, call_filter)
-        chosen = failed_calls.failures(control, replace(choice, repeated=True))
+        chosen = _recorded(session, control, replace(choice, repeated=True))
         chosen += failed_calls.unrecorded(control, choice)
         if not chosen:
             _refuse_unknown(control, choice)
@@ -574,7 +588,6 @@ def _choice_by_ids_or_filters(
             "give either call IDs or filters",
             remedy="filters: --all, --task, --processor, --type, --since, --tag, --ran-by",
         )
-    call_filter = replace(call_filter, limit=_MAX_SELECTED)
     return Choice(
         names=_call_ids(names or []),
         processor=processor,

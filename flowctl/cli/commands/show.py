@@ -133,6 +133,7 @@ _REMEDY_OF_OPTION = {
 """The remedies for those of these options that do not filter."""
 _MORE_ROWS = {
     "call": "-r or --page shows more",
+    "join": "--filter searches all, and -o json lists all",
     "approval": "--page lists the next",
     "schedule": "for others: flowctl ls schedules --task, --tag or --page",
 }

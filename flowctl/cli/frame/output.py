@@ -268,6 +268,7 @@ def show_sheet(sheet: Sheet, flags: Flags) -> None:
         show_names([sheet.name])
     else:
         show_document(single(sheet), flags)
+        report_cuts(flags, sheet.cuts)
 
 
 def show_document(document: Any, flags: Flags) -> None:

@@ -20,6 +20,8 @@ class CallFilter(Struct, frozen=True, kw_only=True):
     processor: str = ""
     socket: str = ""
     """`processor.socket`."""
+    plug: str = ""
+    """No index covers it, so it suits only failures and other few calls."""
     version: int = 0
     """The version of the processor that ran them; 0 for any."""
     ran_by: tuple[tuple[str, str], ...] = ()

@@ -5,7 +5,7 @@ A page imports what only it needs, since a listing spends most of its time on im
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
@@ -13,6 +13,7 @@ from flowctl.model.addresses import address_of, dead_queue
 from flowctl.model.networks.embedding import with_totals
 from flowctl.model.networks.flow import Network, Socket
 from flowctl.output.presenters.selection import Page, Selection
+from flowctl.output.render.basics.searches import RowFilter, search
 from flowctl.output.render.basics.table import Sheet, Table, bounded_table
 from flowctl.output.render.networks import flow_tables as flow_views
 from flowctl.services.cluster import locks, processors
@@ -76,7 +77,9 @@ def _describe_processor(control: Control, name: str) -> Sheet:
     event_query = events.EventQuery(
         kind="processor", object=processor.name, network=processor.network
     )
-    recorded = events.listed(control, event_query, limit=10)
+    recorded = events.listed(control, event_query, limit=10).referring_to(
+        f"flowctl events processor {processor.name}"
+    )
     tables = (
         *_wait_tables(control, processor_sockets),
         ("Deployments", fleet_views.deployments(deployments, now)),
@@ -105,7 +108,8 @@ def _describe_socket(control: Control, name: str) -> Sheet:
     socket = sockets.find(control, name)
     all_plugs = plugs.list_plugs(control, socket.network)
     now = control.clock.now()
-    waiting = join_views.joins(joins.of_socket(control, socket), now)
+    first_joins = joins.of_socket(control, socket).referring_to("flowctl ls joins -o json")
+    waiting = bounded_table(first_joins, lambda rows: join_views.joins(rows, now))
     rates_table = _queue_rates_table(
         control, socket.network, socket.queue, dead_queue(socket.queue)
     )
@@ -163,8 +167,22 @@ def _list_joins(control: Control, selection: Selection) -> Table:
     from flowctl.output.render.calls import joins as join_views
     from flowctl.services.waits import joins
 
+    first_joins = joins.oldest(control, selection.network, selection.processor)
+    return bounded_table(first_joins, lambda rows: join_views.joins(rows, control.clock.now()))
+
+
+def _all_joins(control: Control, selection: Selection) -> Iterator[Table]:
+    from flowctl.output.render.calls import joins as join_views
+    from flowctl.services.waits import joins
+
     listed = joins.list_joins(control, selection.network, selection.processor)
-    return join_views.joins(listed, control.clock.now())
+    yield join_views.joins(listed, control.clock.now())
+
+
+def _search_joins(control: Control, selection: Selection, matching: RowFilter) -> Table:
+    from flowctl.services.waits import joins
+
+    return search(_all_joins(control, selection), matching, joins.MOST_PILES, "oldest")
 
 
 def _describe_join(control: Control, name: str) -> Sheet:
@@ -206,7 +224,7 @@ PAGES = {
     "processor": Page(_list_processors, _describe_processor),
     "socket": Page(_list_sockets, _describe_socket),
     "task": Page(_list_tasks, _describe_task),
-    "join": Page(_list_joins, _describe_join),
+    "join": Page(_list_joins, _describe_join, _all_joins, _search_joins),
     "plug": Page(_list_plugs, _describe_plug),
 }
 """Read by `kinds.py`, which imports this module by its name."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 
 from flowctl.errors import Denied
 from flowctl.model.addresses import QueueName
@@ -61,7 +62,9 @@ def _queue(control: Control, name: str) -> Sheet:
     oldest: tuple[tuple[str, Table], ...] = ()
     with suppress(Denied):  # everyone may see the length of a queue
         if row.total:
-            oldest = (("Oldest messages", message_table(control, full, 10)),)
+            first = queues.oldest(control, full, 10).referring_to(f"flowctl queue peek {full}")
+            view = partial(traffic_views.messages, now=now)
+            oldest = (("Oldest messages", bounded_table(first, view)),)
     sheet = flow_views.row_sheet("queue", full, flow_views.QUEUES, row, now, *oldest)
     return with_findings(sheet, filter(None, [blocked_messages.finding(row)]))
 

@@ -13,6 +13,7 @@ from flowctl.errors import NotFound
 from flowctl.model.calls.call_queries import MOST_COUNTED, CallFilter
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.runs import RunStatus
+from flowctl.model.calls.tags import Tag
 from flowctl.model.calls.values import Value
 from flowctl.model.cuts import Cut, End, at_limit
 from flowctl.model.states import TERMINAL, CallStatus
@@ -104,7 +105,16 @@ def _describe_call(control: Control, name: str) -> Sheet:
     if located.given:  # from the message of a queued call
         given = Value(hide_links_in_body(located.given.body), located.given.content_type)
         records = replace(records, given=given)
-    return traffic_views.call_sheet(records, control.clock.now(), waits=located.waits)
+    sheet = traffic_views.call_sheet(records, control.clock.now(), waits=located.waits)
+    return replace(sheet, cuts=_cuts_of_tags(records.tags))
+
+
+def _cuts_of_tags(shown: Sequence[Tag]) -> tuple[Cut, ...]:
+    return (
+        (Cut(f"only the first {len(shown)} tags are listed"),)
+        if len(shown) >= tags.MOST_SHOWN
+        else ()
+    )
 
 
 def describe_run(control: Control, name: str) -> Sheet:
@@ -142,6 +152,7 @@ def describe_run(control: Control, name: str) -> Sheet:
         document=document | {"parts": builtin(parts), "replayed_as": replayed},
         tables=(("Calls", traffic_views.calls(_most_telling(run_calls), now)),),
         texts=_omitted_calls(row.id, len(run_calls) - _CALLS_OF_RUN),
+        cuts=_cuts_of_tags(tagged),
     )
 
 

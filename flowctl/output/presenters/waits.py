@@ -5,6 +5,9 @@ A `Wait` counts the calls of one socket that wait for one reason, such as a limi
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
+from flowctl.model.cuts import at_limit
 from flowctl.output.presenters.selection import Page, Selection
 from flowctl.output.render.basics.table import Sheet, Table
 from flowctl.output.render.calls import waits as wait_views
@@ -21,7 +24,14 @@ def _waits(control: Control, which: Selection) -> Table:
 
 
 def _wait(control: Control, name: str) -> Sheet:
-    return wait_views.wait_sheet(waits.find(control, name, groups=_GROUPS), control.clock.now())
+    wait = waits.find(control, name, groups=_GROUPS + 1)
+    sheet = wait_views.wait_sheet(replace(wait, groups=wait.groups[:_GROUPS]), control.clock.now())
+    if len(wait.groups) <= _GROUPS:
+        return sheet
+
+    cuts = (at_limit(_GROUPS, "first")._replace(is_limit=False),)
+    tables = tuple((title, replace(table, cuts=cuts)) for title, table in sheet.tables)
+    return replace(sheet, tables=tables, cuts=cuts)
 
 
 PAGES = {"wait": Page(_waits, _wait)}

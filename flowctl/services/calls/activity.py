@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple
@@ -11,7 +10,7 @@ from flowctl.errors import NotFound, StateDenied
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.values import Value
-from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.model.states import TERMINAL
 from flowctl.model.summaries import Activity, FailedCall, LatestFailure
 from flowctl.services.calls import failed_calls
 from flowctl.services.control import Control
@@ -20,8 +19,6 @@ from flowctl.services.records import tags
 
 CALLS = 60
 """The number of latest calls that are read."""
-FAILURES = 200
-"""The number of latest failures that are grouped."""
 _GROUPS = 5
 
 
@@ -56,12 +53,18 @@ def failures(control: Control, subject: Subject) -> list[LatestFailure]:
 
     Failures that were retried are left out.
     """
-    calls = failed_calls.not_retried(
-        control, _newest_calls(control, subject, FAILURES, (CallStatus.FAILED,))
-    )
-    kinds = [(call.socket, call.failure.type if call.failure else "") for call in calls]
-    newest_kinds = list(Counter(kinds).items())[:_GROUPS]
-    groups = [(calls[kinds.index(kind)], count) for kind, count in newest_kinds]
+    within = CallFilter(network=subject.network, plug=subject.plug)
+    groups = [
+        group
+        for name in subject.processors
+        for group in failed_calls.count_by_error(
+            control, failed_calls.Choice(processor=name, socket=subject.socket, filter=within)
+        )
+    ]
+    now = control.clock.now()
+    groups.sort(key=lambda group: group[0].received_at or group[0].finished_at or now, reverse=True)
+    del groups[_GROUPS:]
+
     inputs = _inputs(control, [call for call, _ in groups])
     return [LatestFailure(call, inputs.get(call.id), count) for call, count in groups]
 
@@ -79,16 +82,13 @@ def failed_call(control: Control, call: Call) -> FailedCall:
     return FailedCall(call, given, tags.of_run(control, call.run_id), code, version)
 
 
-def _newest_calls(
-    control: Control, subject: Subject, limit: int, status: tuple[CallStatus, ...] = ()
-) -> Sequence[Call]:
+def _newest_calls(control: Control, subject: Subject, limit: int) -> Sequence[Call]:
     calls: list[Call] = []
     for name in subject.processors:
         call_filter = CallFilter(
             network=subject.network,
             processor=name,
             socket=subject.socket,
-            status=status,
             limit=limit,
         )
         calls += control.store.traffic.calls.page_after(call_filter)[0]

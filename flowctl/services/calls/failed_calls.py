@@ -35,8 +35,6 @@ from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog, queues
 from flowctl.services.records import call_pages, tags
 
-_MOST_RUNS = 100_000
-
 
 class Choice(Struct, frozen=True, kw_only=True):
     """A selection of failures; empty means any."""
@@ -133,7 +131,7 @@ def unrecorded(control: Control, which: Choice) -> list[Call]:
             if letter.id not in recorded
         ]
     if which.filter.tags and failed:
-        runs = set(tags.runs(control, which.filter.tags, _MOST_RUNS))
+        runs = set(tags.runs(control, which.filter.tags, tags.ALL))
         failed = [call for call in failed if call.run_id in runs]
     return [
         call

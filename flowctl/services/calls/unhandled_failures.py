@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import REMOVED
 from flowctl.model.calls.pointers import read_pointer
+from flowctl.model.cuts import Bounded, bounded
 from flowctl.services.calls import (
     earlier_replays,
     failed_calls,
@@ -26,19 +27,19 @@ _MOST = 1000
 """The newest failures without a dead letter that are examined."""
 
 
-def find(control: Control, network: str = "") -> list[Call]:
+def find(control: Control, network: str = "") -> Bounded[Call]:
     """Return those of a network, or of all, newest first."""
     traffic = control.store.traffic
-    ids = traffic.silent_failures.newest(network, _MOST)
+    ids, cuts = bounded(lambda count: traffic.silent_failures.newest(network, count), _MOST)
     if not ids:
-        return []
+        return Bounded([])
     networks = {present.name for present in control.store.flows.networks()}
     by_id = {call.id: call for call in traffic.calls.ended_calls(ids) if call.network in networks}
     calls = [by_id[id_] for id_ in ids if id_ in by_id and not _is_tolerated(by_id[id_])]
     calls, _ = retry_checks.by_cancelled_run(control, failed_calls.not_retried(control, calls))
     steps = reported_failures.failed_steps(control, calls)
     own = [call for call in calls if all(step.id == call.id for step in steps.get(call.id, ()))]
-    return _without_handled(control, _without_replayed(control, own))
+    return Bounded(_without_handled(control, _without_replayed(control, own)), cuts)
 
 
 def _without_replayed(control: Control, calls: Sequence[Call]) -> list[Call]:

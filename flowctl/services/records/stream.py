@@ -16,6 +16,7 @@ from flowctl.base.system.polling import poll
 from flowctl.errors import NotFound
 from flowctl.model.calls.call_events import Mark
 from flowctl.model.cluster.event_documents import CHANNELS, EventDocument, documents, is_on
+from flowctl.model.cuts import Bounded, Cut, at_limit
 from flowctl.model.networks.naming import nearest
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope, unknown_network_error
@@ -110,17 +111,26 @@ def read(
 
 def newest(
     control: Control, event_filter: EventFilter, limit: int
-) -> tuple[list[tuple[Mark, EventDocument]], Mark]:
+) -> tuple[Bounded[tuple[Mark, EventDocument]], Mark]:
     """Return the newest documents, oldest first, and the mark to continue from."""
     network = scope(control, event_filter.network)
-    events = control.store.events.stream(Mark(), network=network, limit=_PAGE, newest=True)
+    most = max(_PAGE, limit + 1)
+    events = control.store.events.stream(
+        Mark(), network=network, commits_of=event_filter.commits_of(), limit=most, newest=True
+    )
     selected = [
         (document_mark, document)
         for mark, event in events
         for document_mark, document in documents(mark, event)
         if event_filter.takes(document)
     ]
-    return selected[-limit:], events[-1][0] if events else Mark()
+
+    cuts: tuple[Cut, ...] = ()
+    if len(selected) > limit:
+        cuts = (at_limit(limit),)
+    elif len(events) == most:
+        cuts = (Cut(f"only the newest {most:,} events were searched; --since begins earlier"),)
+    return Bounded(selected[-limit:], cuts), events[-1][0] if events else Mark()
 
 
 def begin(control: Control, since: datetime | None) -> Mark:

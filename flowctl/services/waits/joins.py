@@ -12,11 +12,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
+from functools import partial
 
 from msgspec.structs import replace
 
 from flowctl.errors import NotFound
-from flowctl.model.addresses import QueueName, queue_of
+from flowctl.model.addresses import NO_QUEUE, QueueName, queue_of
 from flowctl.model.calls.field_paths import canonical
 from flowctl.model.calls.hidden_inputs import shown_message
 from flowctl.model.calls.joining import (
@@ -27,6 +28,7 @@ from flowctl.model.calls.joining import (
     field_key,
     required_inputs,
 )
+from flowctl.model.cuts import Bounded, at_limit, bounded
 from flowctl.model.networks.flow import Socket, join_text
 from flowctl.model.networks.naming import nearest
 from flowctl.model.summaries import JoinRow
@@ -34,35 +36,70 @@ from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.object_names import scope
 
+MOST_PILES = 1000
+"""Arguments with waiting values, of all joins in a listing."""
+MOST_GATHERS = 200
+MOST_VALUES = 50
+"""In the details of a join."""
+_ALL = 2**31 - 2
+
 
 def list_joins(control: Control, network: str = "", processor: str = "") -> list[JoinRow]:
-    """Return the joins with waiting values, the one with the oldest value first."""
+    """Return all joins with waiting values, the one with the oldest value first."""
+    return oldest(control, network, processor, is_whole=True).rows
+
+
+def oldest(
+    control: Control, network: str = "", processor: str = "", *, is_whole: bool = False
+) -> Bounded[JoinRow]:
+    """Return the first of these joins."""
     chosen = scope(control, network)
     known = {
         _queue_of_socket(socket): socket
         for socket in control.store.flows.sockets(chosen, processor)
     }
-    traffic = control.store.traffic
-    rows = _join_rows(control, known, traffic.joins.piles(chosen))
-    rows += [
-        _gather_row(known[gathering.socket], gathering)
-        for gathering in traffic.joins.gatherings(chosen)
-        if gathering.socket in known
-    ]
-    return sorted(rows, key=_oldest_first)
+    queues = list(known) if processor else [NO_QUEUE]
+    return _read(control, known, chosen, queues, is_whole=is_whole)
 
 
-def of_socket(control: Control, socket: Socket) -> list[JoinRow]:
-    """Return the joins of one socket, including an empty one."""
-    traffic = control.store.traffic
+def _read(
+    control: Control,
+    known: dict[QueueName, Socket],
+    network: str,
+    queues: Sequence[QueueName],
+    *,
+    is_whole: bool,
+) -> Bounded[JoinRow]:
+    """Return the joins and gathers at these sockets; `NO_QUEUE` stands for all."""
+    stored = control.store.traffic.joins
+    rows: list[JoinRow] = []
+    is_cut = False
+    for queue in queues:
+        read_piles = partial(stored.piles, network, queue)
+        piles, cuts = bounded(read_piles, _ALL if is_whole else MOST_PILES)
+        if cuts:  # an argument beyond the cut would seem to be missing
+            piles = read_piles(_ALL, keys=sorted({pile.key for pile in piles}))
+        rows += _join_rows(control, known, piles)
+
+        read_gathers = partial(stored.gatherings, network, queue)
+        gathers = bounded(read_gathers, _ALL if is_whole else MOST_GATHERS)
+        rows += [_gather_row(known[row.socket], row) for row in gathers.rows if row.socket in known]
+        is_cut |= bool(cuts or gathers.cuts)
+
+    return Bounded(
+        sorted(rows, key=_oldest_first), (at_limit(len(rows), "first"),) if is_cut else ()
+    )
+
+
+def of_socket(control: Control, socket: Socket, *, is_whole: bool = False) -> Bounded[JoinRow]:
+    """Return the first joins of one socket, including an empty one."""
     queue = _queue_of_socket(socket)
-    rows = _join_rows(control, {queue: socket}, traffic.joins.piles(socket=queue))
-    rows += [_gather_row(socket, gathering) for gathering in traffic.joins.gatherings(socket=queue)]
-    if not rows:
+    read = _read(control, {queue: socket}, "", [queue], is_whole=is_whole)
+    if not read.rows:
         plugs = control.store.flows.plugs(socket.network)
         if socket.spec.wait_all or fed_arguments(socket, plugs):
-            rows = [_join_row(socket, "", {}, required_inputs(socket, plugs), None)]
-    return sorted(rows, key=_oldest_first)
+            return Bounded([_join_row(socket, "", {}, required_inputs(socket, plugs), None)])
+    return read
 
 
 def with_keys(control: Control, socket: Socket, keys: Sequence[str]) -> list[JoinRow]:
@@ -73,7 +110,7 @@ def with_keys(control: Control, socket: Socket, keys: Sequence[str]) -> list[Joi
 
 
 def find(control: Control, name: str) -> tuple[JoinRow, list[Slot]]:
-    """Return one join with its waiting values: `SOCKET@KEY`, or `SOCKET` for its oldest.
+    """Return one join with its oldest values: `SOCKET@KEY`, or `SOCKET` for its oldest.
 
     Raises:
         NotFound: there is no such socket, or nothing waits there under this key.
@@ -86,7 +123,7 @@ def find(control: Control, name: str) -> tuple[JoinRow, list[Slot]]:
     waiting_values = control.store.traffic.joins.piles(socket=queue, keys=keys) if key else []
     if chosen := _join_rows(control, {queue: socket}, waiting_values):
         return chosen[0], _shown_values(control, socket, waiting_values[0].key)
-    rows = of_socket(control, socket)
+    rows = of_socket(control, socket, is_whole=bool(key)).rows
     # The row of the oldest join may show a field, which must be looked up like a given KEY.
     if not key and rows and rows[0].key and rows[0].rule != "gather":
         return find(control, f"{address}@{rows[0].key}")
@@ -101,7 +138,7 @@ def find(control: Control, name: str) -> tuple[JoinRow, list[Slot]]:
 
 
 def _shown_values(control: Control, socket: Socket, key: str) -> list[Slot]:
-    slots = control.store.traffic.joins.waiting_values(_queue_of_socket(socket), key)
+    slots = control.store.traffic.joins.waiting_values(_queue_of_socket(socket), key, MOST_VALUES)
     hide_input = socket.spec.hide_input
     return [
         replace(slot, message=shown_message(slot.message, hide_input=hide_input)) for slot in slots

@@ -40,7 +40,9 @@ OWN_STATUS = Case(None, [(NEEDS_NO_ATTENTION, SQL("'finished'"))], SQL("status")
 def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
     """Return the conditions for the rows of the calls that a filter selects."""
     network = "" if call_filter.ran_by else call_filter.network
-    where = within(CallRow, id=call_filter.call_id, run_id=call_filter.run_id)
+    where = within(
+        CallRow, id=call_filter.call_id, run_id=call_filter.run_id, plug=call_filter.plug
+    )
     processor = call_filter.processor
     socket = call_filter.socket
     if (is_named := calls_under_all_names(database, network, processor, socket)) is not None:

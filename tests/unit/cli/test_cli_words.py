@@ -136,7 +136,7 @@ def test_followed_events_on_a_terminal(tmp_path: Path) -> None:
     with home(tmp_path / "home") as made:
         made.apply(app("orders", "price"))
         made.apply(app("orders", "price", "charge"))
-        newest, _ = stream.newest(made.control, stream.EventFilter(), 50)
+        (newest, _), _ = stream.newest(made.control, stream.EventFilter(), 50)
         text = "".join(event_lines(made.control, (document for _, document in newest)))
     assert "app orders  added" in text
     assert not _OF_RECIPES.search(text), text

@@ -250,7 +250,7 @@ def test_a_final_failure_is_reported_once_and_ends_with_a_replay(
     [failed] = failed_calls.failures(control, failed_calls.Choice())
     assert failed.failure.type == type_
     assert (state(flow, handle).status, state(flow, handle).failed) == (RunStatus.FAILED, 1)
-    assert unhandled_failures.find(control) == [failed]
+    assert unhandled_failures.find(control).rows == [failed]
     with pytest.raises(CallFailed, match=type_):
         handle.run_result(rescue)
     remedy = f"flowctl replay {handle.id[:12]} starts one again"
@@ -266,7 +266,7 @@ def test_a_final_failure_is_reported_once_and_ends_with_a_replay(
     expected = RunStatus.RETRYING if type_ == "deadline" else RunStatus.DONE
     assert run_states.read(control, repeat.id).status is expected
     assert calls.find(control, repeat.id).replays == handle.id
-    assert unhandled_failures.find(control) == []
+    assert unhandled_failures.find(control).rows == []
 
 
 def test_the_search_for_silent_failures_reads_only_their_index(flow: LocalFlow) -> None:
@@ -280,7 +280,7 @@ def test_the_search_for_silent_failures_reads_only_their_index(flow: LocalFlow) 
 def test_an_error_plug_receives_the_failure_of_a_composition(flow: LocalFlow, task: Any) -> None:
     task.send()
     assert ran.count("report") == 1
-    assert unhandled_failures.find(flow._control) == []
+    assert unhandled_failures.find(flow._control).rows == []
     flow.check()
 
 

@@ -155,12 +155,12 @@ def test_a_failure_without_a_dead_letter_is_reported_until_its_run_is_given_up(
     ((finding, runs),) = checks.failed_runs(control)
     assert (runs, finding.is_failure) == (2, True)
     assert finding.text.endswith(f"at cuts/{socket} with {failure_type}")
-    (call,) = (call for call in unhandled_failures.find(control) if call.run_id == first.id)
+    (call,) = (call for call in unhandled_failures.find(control).rows if call.run_id == first.id)
     with pytest.raises(Refused) as refusal:
         retrying.retry(control, [call], named=True)
     assert f"flowctl cancel --run {first.id}" in refusal.value.remedy
     cancellations.request_run(control, first.id)
-    (left,) = unhandled_failures.find(control)
+    (left,) = unhandled_failures.find(control).rows
     assert left.run_id == second.id
     removed_failures.remove(control, [left])
     assert checks.failed_runs(control) == []
@@ -171,4 +171,4 @@ def test_a_failure_without_a_dead_letter_is_reported_until_its_run_is_given_up(
 def test_a_dead_letter_or_an_error_plug_is_enough(cuts: LocalFlow, entry: str) -> None:
     cuts.send(entry, 1)
     assert failed(cuts)
-    assert unhandled_failures.find(cuts._control) == []
+    assert unhandled_failures.find(cuts._control).rows == []

@@ -504,16 +504,21 @@ def _failed_calls(control: Control, tasks: Failures) -> Iterator[tuple[Finding, 
 def failed_runs(control: Control, network: str = "") -> list[tuple[Finding, int]]:
     """Return a finding and a count for each network whose runs failed without a dead letter."""
     by_network: dict[str, list[Call]] = {}
-    for call in unhandled_failures.find(control, network):
+    calls, cuts = unhandled_failures.find(control, network)
+    for call in calls:
         by_network.setdefault(call.network, []).append(call)
-    return [_failed_runs_of(control, by_network[name]) for name in sorted(by_network)]
+    return [
+        _failed_runs_of(control, by_network[name], is_cut=bool(cuts)) for name in sorted(by_network)
+    ]
 
 
-def _failed_runs_of(control: Control, newest_first: Sequence[Call]) -> tuple[Finding, int]:
+def _failed_runs_of(
+    control: Control, newest_first: Sequence[Call], *, is_cut: bool
+) -> tuple[Finding, int]:
     last = newest_first[0]
     count = len({call.run_id for call in newest_first})
     remedy = remedies.of_failure(control, last, has_no_letter=True)
-    return findings.failed_runs(last, count, remedy), count
+    return findings.failed_runs(last, count, remedy, is_cut=is_cut), count
 
 
 def _library(observation: Observation) -> Iterator[Finding]:

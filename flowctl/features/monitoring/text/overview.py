@@ -119,6 +119,7 @@ def problems(overview: Overview, retry_key: str) -> Iterator[Item]:
             _document(overview, finding),
             finding.processor if finding.kind != "call" else "",
         )
+    yield from _others(len(overview.findings), "")
 
 
 def _document(overview: Overview, finding: Finding) -> dict[str, object]:
@@ -178,7 +179,13 @@ def networks(overview: Overview, width: int) -> list[Item]:
     return [
         Item(text, "network", row.name, document={"dead": row.dead})
         for text, row in zip(_aligned(rows, width, (3, 2, 4)), network_rows, strict=False)
-    ] or [Item(line(("no networks", Tone.DIM)))]
+    ] + _others(len(network_rows), "networks") or [Item(line(("no networks", Tone.DIM)))]
+
+
+def _others(count: int, view: str) -> list[Item]:
+    """Return the last line of a panel, which opens the view of all, if it has too many objects."""
+    text = f"{count - MOST:,} more are neither listed nor searched here"
+    return [Item(line((text, Tone.NOTE)), view=view)] if count > MOST else []
 
 
 def queues(overview: Overview, width: int) -> list[Item]:
@@ -188,7 +195,7 @@ def queues(overview: Overview, width: int) -> list[Item]:
     return [
         Item(text, "queue", queue.name, queue.network, document={"ready": queue.ready})
         for text, queue in zip(_aligned(rows, width, (2, 4, 3)), overview.queues, strict=False)
-    ] or [Item(line((empty_text, Tone.DIM)))]
+    ] + _others(len(overview.queues), "queues") or [Item(line((empty_text, Tone.DIM)))]
 
 
 def _queue(queue: QueueRates) -> tuple[Span, ...]:
@@ -235,7 +242,9 @@ def hosts(agents: Sequence[Agent], cpu: Mapping[str, Values], width: int) -> lis
     return [
         Item(text, "agent", agent.name, document={"requested_status": str(agent.requested_status)})
         for text, agent in zip(_aligned(rows, width, (5, 4)), agents, strict=False)
-    ] or [Item(line(("no hosts; start one with ", Tone.DIM), ("flowctl up -d", Tone.KEY)))]
+    ] + _others(len(agents), "hosts") or [
+        Item(line(("no hosts; start one with ", Tone.DIM), ("flowctl up -d", Tone.KEY)))
+    ]
 
 
 def _host(agent: Agent, cpu: Values, cells: int) -> tuple[Span, ...]:

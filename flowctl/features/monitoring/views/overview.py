@@ -238,7 +238,7 @@ class OverviewView(Dashboard):
             return [*items, panels.Item(Line((Span(error.message, Tone.BAD),)))]
         if not self._runs.is_known:
             return items
-        runs, queued = self._runs.value
+        runs, _, queued = self._runs.value
         return [*items, *overview_runs.runs(runs, self.main_screen.now(), width, queued)]
 
     def _below(self, name: str, width: int, height: int) -> list[Line]:
@@ -269,6 +269,8 @@ class OverviewView(Dashboard):
         key = self.key_of("look.open") if summary.findings else ""
         problems.note = [Span(key, Tone.KEY), Span(" shows the cause", Tone.DIM)] if key else []
         self.tile("runs").title = [Span("open and failed runs")]
+        if self._runs.is_known and (cuts := self._runs.value[1]):
+            self.tile("runs").title += [Span(f", only {cuts[0].part}", Tone.DIM)]
         all_runs = self.key_of("view.runs")
         self.tile("runs").note = [Span(all_runs, Tone.KEY), Span(" all runs", Tone.DIM)]
         self.tile("networks").title = [Span(plural(len(summary.flows), _network_word(summary)))]

@@ -81,6 +81,8 @@ class Sheet(Struct, frozen=True):
     """Tables of related objects, with titles."""
     texts: tuple[tuple[str, str], ...] = ()
     """Texts with titles: code, tracebacks, output."""
+    cuts: tuple[Cut, ...] = ()
+    """What the document lacks; people read that in the titles of the tables."""
 
 
 _SHORT = {"concurrency": "CONC."}

@@ -7,11 +7,14 @@ from datetime import datetime
 from functools import partial
 from typing import Any
 
+from msgspec.structs import replace
+
 from flowctl.base.regex import lazy_compile
 from flowctl.base.text.approval_links import hide_links_in_body
 from flowctl.base.text.formatting import age, one_line, plain
 from flowctl.model.calls.joining import Slot
 from flowctl.model.calls.values import Value
+from flowctl.model.cuts import at_limit
 from flowctl.model.summaries import JoinRow
 from flowctl.output.render.basics.table import Field, Sheet, attributes, build, builtin
 from flowctl.output.render.calls.call_tables import body_text, body_value
@@ -62,10 +65,17 @@ def join_sheet(row: JoinRow, held: Sequence[Slot], now: datetime) -> Sheet:
         for slot in held
     ]
     named = build("values", VALUES, held, now, name=lambda slot: str(slot.message.id))
+    total = sum(row.waiting.values())
+    cuts = (
+        (at_limit(len(held), "oldest", total)._replace(is_limit=False),)
+        if total > len(held)
+        else ()
+    )
     return Sheet(
         kind="join",
         name=row.name,
         properties=properties(JOINS, row, now),
         document={field.key: builtin(field.value(row)) for field in JOINS} | {"values": values},
-        tables=(("Values", named),) if held else (),
+        tables=(("Values", replace(named, cuts=cuts)),) if held else (),
+        cuts=cuts,
     )
