@@ -127,6 +127,7 @@ def fail_child(program: Node, path: Path, failure: Failure) -> Iterator[Move]:
     if tolerant is None:
         yield Break(path, failure)
         return
+
     node = at(program, tolerant)
     index = path[len(tolerant)]
     if isinstance(node, Guard):
@@ -180,10 +181,12 @@ def _pass_input_down(
         yield _open_around_body(path, node)
         pending.append(((*path, BODY), value, False))
         return
+
     inputs = _inputs_of_children(node, value)
     if isinstance(inputs, Failure):
         pending.append((path, inputs, True))
         return
+
     total = 0 if isinstance(node, Pipeline) else len(inputs)
     yield Open(path, name_of(node), _calls_below(node, len(inputs)), total)
     if inputs:
@@ -221,10 +224,12 @@ def _inputs_of_children(node: Node, value: Value) -> list[Value] | Failure:
         return [value] if node.steps else []
     if isinstance(node, Parallel | Funnel):
         return [value] * len(node.branches)
+
     assert isinstance(node, Segment)
     whole = whole_reference(value.body) if value.content_type == JSON else None
     if whole and (chunks := split_list(whole, node.size)) is not None:
         return [Value(msgspec.json.encode(chunk)) for chunk in chunks]
+
     try:
         items = _ITEMS.decode(value.body if value.content_type == JSON else b"")
     except (msgspec.DecodeError, RecursionError):
@@ -250,8 +255,10 @@ def _pass_result_up(
     if not path:
         yield End(path, value)
         return
+
     if not isinstance(at(program, path), Step):
         yield Close(path)
+
     parent = path[:-1]
     index = path[-1]
     node = at(program, parent)
@@ -307,6 +314,7 @@ def pointer_of(canvas: Canvas, path: Path) -> Pointer:
     has_deadline = outer.has_deadline
     is_handler = False
     node = canvas.program
+
     for index in path:
         if _takes_failure(node, index):
             keep = True
@@ -314,6 +322,7 @@ def pointer_of(canvas: Canvas, path: Path) -> Pointer:
         has_deadline = has_deadline or isinstance(node, Deadline)
         is_handler = isinstance(node, Guard) and index == HANDLER
         node = _child(node, index)
+
     return Pointer(
         canvas.id,
         path,

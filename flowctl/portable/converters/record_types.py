@@ -49,13 +49,16 @@ def record(cls: Any, compile_field: _CompileField) -> Converter:
         return _Record(
             cls, [field.name for field in init_fields], required, compile_field
         ).converter()
+
     if hasattr(cls, "_field_defaults"):  # a named tuple
         required = [name for name in cls._fields if name not in cls._field_defaults]
         return _Record(cls, cls._fields, required, compile_field).converter()
+
     if hasattr(cls, "__total__"):  # a typed dict
         return _Record(
             cls, list(cls.__annotations__), _required_keys(cls), compile_field
         ).converter()
+
     raise Mismatch(
         f"{getattr(cls, '__name__', cls)} cannot be sent as JSON; use a dataclass, "
         "a model of pydantic or msgspec, or send an ID or a path instead"
@@ -167,6 +170,7 @@ def check_subclass(value: Any, cls: Any) -> None:
     """Refuse a value of another class, or one that would lose something as an instance of this."""
     if not isinstance(value, cls):
         raise expected(cls.__name__, value)
+
     subclass = type(value).__name__
     base = cls.__name__
     known = field_names(cls)
@@ -176,6 +180,7 @@ def check_subclass(value: Any, cls: Any) -> None:
         raise Mismatch(
             f'{subclass} would arrive as {base}, without "{lost[0]}"; annotate it as {union}'
         )
+
     added = (name for sub in type(value).__mro__ if sub not in cls.__mro__ for name in vars(sub))
     for name in added:
         is_own = not name.startswith(("_", "model_")) and name not in (*known, "Config")

@@ -79,6 +79,7 @@ def add_sources(
             is_imported = is_used and is_selected
             if not other or (other, True) in pending or (other, is_imported) in pending:
                 continue
+
             if not is_imported:  # the tool still reads it, and decides
                 dependencies.installed.add(other)
                 if not other.lower().endswith(ARCHIVES):
@@ -106,6 +107,7 @@ def _paths(
                 and canonicalize_name(keys.get("group", "")) in ("", *groups)
             )
             yield name, posixpath.join(place, path), is_selected
+
     for lines in pyproject.standard_lists(dependencies.table(pyproject.file_in(folder))):
         for line in lines:
             if isinstance(line, str) and (path := local_path(line)):
@@ -123,13 +125,16 @@ def _add_named(
     """Add the packages and addresses that one pyproject.toml names."""
     table = dependencies.table(pyproject.file_in(folder))
     top = dependencies.table(pyproject.file_in(_workspace(dependencies, folder)))
+
     dependencies.addresses += addresses([dig(top, "tool", "uv"), dig(table, "tool", "uv")])
     dependencies.addresses += addresses(
         [pyproject.standard_lists(table), pyproject.poetry_lists(table)]
     )
     dependencies.addresses += addresses(dig(table, "tool", "poetry", "source"))
+
     if not pyproject.is_static(table) and pyproject.is_package(dependencies, folder):
         dependencies.dynamic.append(folder)
+
     direct = {
         name: keys for name, _, keys in _sources(dependencies, folder) if keys.keys() & _DIRECT
     }

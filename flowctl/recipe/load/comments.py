@@ -37,6 +37,7 @@ class Comments:
         comments = cls()
         names = {f"plugs[{plug_name(plug)}]": n for n, plug in enumerate(spec.plugs)}
         processors = {processor.name for processor in spec.processors}
+
         for comment in spec.comments:
             path = comment.path
             if path.startswith("plugs["):
@@ -45,10 +46,12 @@ class Comments:
                 path = path if path.split(".")[1] in processors else ""
             if not path:
                 continue
+
             if comment.beside:
                 comments.beside(path, comment.text)
             else:
                 comments.above(path, comment.text)
+
         return comments
 
     def above(self, path: str, text: str) -> None:
@@ -69,10 +72,12 @@ class Comments:
         starts = set(positions.values())
         above = _by_line(self._above, positions)
         beside = _by_line(self._beside, positions)
+
         commented: list[str] = []
         for number, line in enumerate(lines, 1):
             indent = line[: len(line) - len(line.lstrip())]
             commented += [f"{indent}# {text}".rstrip() for text in above[number]]
+
             following = "".join(lines[number : number + 1])
             is_text = number + 1 not in starts and not line.endswith(_BLOCKS)
             if line.endswith(",") or (following and is_text):  # the value continues there
@@ -82,6 +87,7 @@ class Comments:
                 commented.append(f"{line}  # {'; '.join(beside[number])}")
             else:
                 commented.append(line)
+
         commented += [f"# {text}".rstrip() for text in above[positions[END]]]
         return "".join(f"{line}\n" for line in commented)
 

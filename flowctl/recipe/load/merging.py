@@ -107,11 +107,13 @@ class Merger:
                 message = "an empty value does not remove the earlier one"
                 self._notes.add(".".join(path), message, f"write {RESET}", position=later.position)
             return earlier
+
         self._record(later, path)
         if kind is ENV_FILE_LIST:
             earlier, later = earlier and _as_list(earlier), _as_list(later)
         elif isinstance(kind, Forms) and earlier and MappingNode in (type(earlier), type(later)):
             earlier, later = _long_form(kind, earlier), _long_form(kind, later)
+
         if isinstance(later, MappingNode):
             return self._mapping(kind, earlier, later, path)
         if isinstance(later, Listing):
@@ -129,9 +131,11 @@ class Merger:
         if isinstance(kind, Anything) or _is_other_variant(kind, earlier, later):
             earlier = None
         kind = _shape(kind, [*entries_of(earlier), *later.entries])
+
         before: dict[str, list[KeyValue]] = {}
         for entry in entries_of(earlier):
             before.setdefault(_key_name(kind, entry.key), []).append(entry)
+
         after: dict[str, list[KeyValue]] = {}
         for entry in later.entries:
             name = _key_name(kind, entry.key)
@@ -143,9 +147,11 @@ class Merger:
                 merged = self._merge(_value_kind(kind, name), value, entry.value, (*path, name))
                 position = before[name][0].position if merged is value else entry.position
                 written.append(replace(entry, value=merged, position=position))
+
         if isinstance(kind, RecordKind):
             for name in _displaced(before, after):
                 before.pop(name, None)
+
         entries = (entry for spellings in (before | after).values() for entry in spellings)
         return replace(later, entries=tuple(entries))
 
@@ -172,6 +178,7 @@ class Merger:
         kept = dict(enumerate(earlier))
         is_env_file = path[-1] == "env_file"
         numbers = {name: n for n, item in kept.items() for name in self._names(kind, item)}
+
         added = []
         for item in later.items:
             name = next(iter(self._names(kind, item) if kept or is_env_file else ()), "[]")
@@ -185,6 +192,7 @@ class Merger:
             elif not equal:
                 remedy = "write the item as the earlier file does" if earlier else ""
                 self._notes.add(".".join(path), _NOTHING_TO_REMOVE, remedy, position=item.position)
+
         return (*kept.values(), *added)
 
     def _names(self, kind: Kind, item: Node) -> list[str]:
@@ -206,10 +214,12 @@ class Merger:
             inner = _item_kind(kind)
             items = (self._rebase(inner, item, has_checkout=has_checkout) for item in node.items)
             return replace(node, items=tuple(items))
+
         if isinstance(node, Scalar):
             plain = kind.short if isinstance(kind, Forms) else kind
             is_fixed = plain is scalars.REQUIREMENT and has_checkout  # relative to the checkout
             return node if is_fixed else self._rebase_path(plain, node)
+
         kind = _shape(kind, node.entries)
         has_checkout = any(_at(node, ("source", key)) for key in ("project", "git"))
         entries = []

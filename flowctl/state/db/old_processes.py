@@ -82,6 +82,7 @@ def refuse(database: Database, schema: int) -> None:
     """Raise `Refused` while a release before 0.8.0 uses a database with this schema version."""
     if not 0 < schema <= PREVIOUS_SCHEMA:
         return
+
     now = micros(server_time(database))
     running = [
         process
@@ -90,10 +91,12 @@ def refuse(database: Database, schema: int) -> None:
     ]
     if not running:
         return
+
     lines = [f"nothing was changed, because processes of a release {_EARLIER} use the database:"]
     lines += [f"  {process}" for process in running[:_LISTED]]
     if len(running) > _LISTED:
         lines.append(f"  and {len(running) - _LISTED} more")
+
     seconds = ceil((max(process.until for process in running) - now) / _SECOND)
     steps = _how_to_stop(running)
     if schema < _FINISHING_SCHEMA:
@@ -171,17 +174,20 @@ def _workers(
     confirmed = {
         process: until for process, until in recorded.items() if until < now + _CLOCK_ERROR
     }
+
     for name, pid, agent_name, heartbeat_at in database.execute(_WORKERS).fetchall():
         agent = agents.get(agent_name, _Agent("", 0, "", 0))
         process = process_name(name, pid)
         if schema == PREVIOUS_SCHEMA and not agent.old_release and process not in recorded:
             continue
+
         until = confirmed.pop(process, heartbeat_at + _WORKER_SILENCE)
         if agent.old_release:
             until = max(until, agent.until)
         elif schema == PREVIOUS_SCHEMA:  # after an outage, the agent may report before the worker
             until = max(until, heartbeat_at + _AGENT_SILENCE)
         yield OldProcess("worker", name, agent.host, pid, _EARLIER, until)
+
     # The row of a worker is deleted when its host is lost, although it may still run a call.
     for process, until in sorted(confirmed.items()):
         name, _, pid = process.rpartition(":")
