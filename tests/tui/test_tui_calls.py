@@ -132,8 +132,11 @@ def test_failure_shows_its_traceback_and_can_be_retried(ran: Home) -> None:
         await screen.press("enter")
         await screen.until_shows("in send")
         await screen.press("Q")
+        await screen.until_shows("retry 1 call")
+        assert queues.peek(ran.control, "shop.mail.do") == []
+        await screen.press("y")
         await screen.until_shows("retried in its run")
-        await screen.press("R")
+        await screen.press(*":replay", "enter")
         await screen.until_shows("replay 1 call")
         await screen.press("y")
         await screen.until_shows("runs again as")
@@ -155,6 +158,8 @@ def test_the_input_is_changed_before_it_runs_again(ran: Home) -> None:
         await screen.press("e")
         await screen.until_shows("run again with: ")
         await screen.press("left", "left", *"me", "enter")
+        await screen.until_shows("repeat 1 call")
+        await screen.press("y")
         await screen.until_shows("runs again with a new input")
 
     ran.play(play)
@@ -278,7 +283,7 @@ def test_tags_and_versions_select_calls_runs_and_errors(ran: Home) -> None:
         await screen.until_shows(" 1 call ")
         assert screen.main_screen.view.command() == "flowctl ls calls --ran-by mail@4"
         screen.main_screen.command_line.run("runs /tag=order=17")
-        await screen.until_shows(" 1 run ")
+        await screen.until_shows("[1 run]")
         screen.main_screen.command_line.run("errors /tag=17")
         await screen.until_shows("no address")
         await screen.press("D")
@@ -319,6 +324,8 @@ def test_an_edit_hides_the_unset_fields_and_sets_the_changed_one(ran: Home) -> N
         await screen.press("e")
         await screen.until_shows('run again with: {"cc": null, "to": ""}')
         await screen.press("left", "left", *"me", "enter")
+        await screen.until_shows("repeat 1 call")
+        await screen.press("y")
         await screen.until_shows("runs again with a new input")
 
     ran.play(play)
