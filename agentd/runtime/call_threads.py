@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 import threading
 import weakref
 from collections.abc import Callable
@@ -14,6 +13,7 @@ from types import FrameType
 from typing import Any
 
 from . import greenlets
+from .thread_frames import innermost_frames
 
 
 class Threads:
@@ -53,10 +53,12 @@ class LoopThreads(ThreadPoolExecutor):
     def __init__(self, size: int, on_abandon: Callable[[Future[Any]], None]) -> None:
         super().__init__(size)
         self._on_abandon = on_abandon
+        self.wrap: Callable[[Callable[..., Any]], Callable[..., Any]] = lambda function: function
+        """Returns what a thread runs for a function."""
 
     def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
         """Start a job; asyncio calls its `cancel` when the wait for it is cancelled."""
-        job = super().submit(function, *args, **kwargs)
+        job = super().submit(self.wrap(function), *args, **kwargs)
         # A cycle would keep the result until the next garbage collection.
         job.cancel = partial(self._cancel, weakref.ref(job))  # type: ignore[method-assign]
         return job
@@ -80,7 +82,7 @@ def frame_of(thread: int) -> FrameType | None:
     """Return the innermost frame of a thread."""
     if (greenlet := greenlets.find(thread)) is not None:
         return greenlet.gr_frame  # type: ignore[no-any-return]
-    return sys._current_frames().get(thread)  # noqa: SLF001
+    return innermost_frames().get(thread)
 
 
 def raise_in(thread: int, error: type[BaseException]) -> None:

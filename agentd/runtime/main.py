@@ -9,11 +9,12 @@ import site
 import socket
 import sys
 import time
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from typing import TYPE_CHECKING, Any
 
 from . import monitoring, origins
 from .authoring import provide_flowctl
+from .call_usage import meter
 from .console import Console
 from .failed_frames import release_locals
 from .failures import failure_of
@@ -94,10 +95,13 @@ def answer(
     wire: Wire, console: Console, source: Python | Command, call: dict[str, Any], body: bytes
 ) -> None:
     """Run one call and send its outcome."""
+    if meter.is_on:
+        meter.begin(call["context"]["socket"])
     console.begin(call["id"])
     outcome: Outcome | dict[str, Any]
     started = time.perf_counter()
     temporary_files.begin_call(started)
+
     try:
         try:
             interrupts.is_armed = True
@@ -110,10 +114,14 @@ def answer(
         outcome = failure_of(error)
         if not getattr(source, "keeps_locals", False):
             release_locals(error)
+
     duration = time.perf_counter() - started
+    if meter.is_on:
+        meter.end(started + duration)
     console.end()
     if interrupts.error is None:
         temporary_files.end_call()
+
     if source.is_spent and isinstance(outcome, dict):
         outcome["exits"] = True
     send_outcome(wire, call, outcome, duration)
@@ -143,12 +151,14 @@ def serve(wire: Wire) -> int:
     console.capture.finish()
     wire.send(READY, encode(_ready_head(source, tasks)))
     origins.follow_threads()
+    reports_usage = frame[1].get("reports_usage", False)
     if frame[1].get("calls", 1) > 1 and isinstance(source, Python):
         from .many_calls import ManyCalls  # asyncio takes time to load
 
-        ManyCalls(wire, console, source, frame[1]["calls"]).serve()
+        ManyCalls(wire, console, source, frame[1]["calls"]).serve(reports_usage)
     else:
-        _run_calls(wire, console, source)
+        with meter.measuring(wire) if reports_usage else nullcontext():
+            _run_calls(wire, console, source)
     _prepare_exit(wire, source)
     return 0
 
