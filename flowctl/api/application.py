@@ -186,7 +186,10 @@ class _Guard:
 
         async def send_guarded(message: Message) -> None:
             if message["type"] == "http.response.start":
-                message["headers"] = [*(_HEADERS | dict(message["headers"])).items()]
+                # A name may occur several times, as that of warnings does.
+                given = dict(message["headers"])
+                defaults = [pair for pair in _HEADERS.items() if pair[0] not in given]
+                message["headers"] = [*defaults, *message["headers"]]
             await send(message)
 
         if scope["path"] == _STREAM:  # `Streams` has a separate limit

@@ -226,7 +226,8 @@ class Flow:
             calls=call_selectors.selecting(control, period, tags),
         )
         page = run_list.newest(control, run_filter, limit)
-        return warn_if_cut("list_runs", Bounded(page.runs, page.cuts))
+        of_tags = run_tags.cuts_of_tags(run.tags for run in page.runs)
+        return warn_if_cut("list_runs", Bounded(page.runs, page.cuts + of_tags))
 
     def find_calls(
         self,

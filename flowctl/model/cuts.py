@@ -9,9 +9,12 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Generic, Literal, NamedTuple, TypeVar
 
-from flowctl.model.calls.call_queries import MOST_COUNTED
-
 T = TypeVar("T")
+
+MOST_COUNTED = 100_000
+"""The maximum number of calls that are counted: counting millions takes seconds."""
+ALL = 2**31 - 1_000
+"""The limit of a read that must be complete."""
 
 End = Literal["newest", "oldest", "first"]
 """The end of a source at which a read begins."""
@@ -57,6 +60,11 @@ def at_limit(rows: int, end: End = "newest", total: int = 0) -> Cut:
     if total > rows:
         part += f" of more than {MOST_COUNTED:,}" if total == MOST_COUNTED + 1 else f" of {total:,}"
     return Cut(f"only {part} are listed", part, is_limit=True)
+
+
+def titled(title: str, cuts: Sequence[Cut]) -> str:
+    """Return the title of a list within the details of an object, with what the list lacks."""
+    return "; ".join([title, *(cut.note for cut in cuts)])
 
 
 def bounded(read: Callable[[int], Sequence[T]], limit: int, end: End = "newest") -> Bounded[T]:

@@ -22,6 +22,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Agent, Lease
 from flowctl.model.cluster.journal import Entry
+from flowctl.model.cuts import Cut
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.reservations import Offer
@@ -411,6 +412,8 @@ class CallRecords(Struct, frozen=True):
     tags: Sequence[Tag] = ()
     """Those of its run."""
     dropped_sends: Sequence[DroppedSends] = ()
+    sent_cuts: tuple[Cut, ...] = ()
+    event_cuts: tuple[Cut, ...] = ()
 
 
 class RunRow(Struct, frozen=True, gc=False):

@@ -27,7 +27,6 @@ from flowctl.model.addresses import (
     socket_of,
     split_queue,
 )
-from flowctl.model.calls.call_queries import MOST_COUNTED
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.failing_tasks import TaskFailures
 from flowctl.model.calls.joining import IncompleteJoins
@@ -35,6 +34,7 @@ from flowctl.model.cluster.alerts import Alert
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Worker
 from flowctl.model.cluster.hosts import Host
+from flowctl.model.cuts import MOST_COUNTED
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import AgentStatus, Desired, WorkerStatus
 from flowctl.planning import extension_findings, written_copies

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from flowctl.errors import Denied
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions
 from flowctl.model.calls.values import Value
+from flowctl.model.cuts import titled
 from flowctl.model.ids import new_id
 from flowctl.model.networks.flow import NetworkSpec, SocketSpec
 from flowctl.output.presenters.queues import PAGES
@@ -75,7 +76,7 @@ def test_only_the_due_calls_of_the_queue_are_counted(shop):
 
     sheet = PAGES["queue"].sheet(shop.control, shop.queue)
     title, table = sheet.tables[0]
-    assert (table.titled(title), table.rows[0]) == (
+    assert (titled(title, table.cuts), table.rows[0]) == (
         "Tags of waiting calls",
         ("customer=big", "6", "75%"),
     )

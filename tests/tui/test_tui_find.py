@@ -4,8 +4,9 @@ import pytest
 
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import FoundRun, RunLocation, Tag
+from flowctl.model.cuts import Bounded
 from flowctl.output.render.basics.listing import board, fit, widths
-from flowctl.output.render.calls.found_runs import found_runs
+from flowctl.output.render.calls.found_runs import found_table
 from tests.support import stores
 from tests.support.screen import Home, Screen
 
@@ -41,6 +42,6 @@ def test_where_stays_at_80_columns() -> None:
         status=place.status, places=(place,), tags=(Tag("batch", "b2"), Tag("tenant", "globex")),
         key="",
     )  # fmt: skip
-    listed = board(found_runs([run], 1, stores.NOON))
+    listed = board(found_table(Bounded([run]), stores.NOON))
     *_, last = fit(listed, widths(listed, listed.rows, {}), 77)
     assert (last.key, last.width) == ("places", len("approvals.review: waits for a decision"))

@@ -29,6 +29,7 @@ from flowctl.cli.frame.output_filters import row_filter
 from flowctl.cli.frame.parameters import Since
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import Unavailable
+from flowctl.model.addresses import split_name
 from flowctl.model.calls.call_events import Mark, parse_mark
 from flowctl.model.calls.calls import Event
 from flowctl.model.networks.words import OF_RECIPES
@@ -83,7 +84,9 @@ def events(
         if follow:
             _listen(session, control, EventFilter(kind=kind, name=name), since, limit=limit)
             return
-        which = service.EventQuery(kind=kind, object=name, since=moment(since, control.clock.now()))
+        network, own_name = split_name(name)
+        begin = moment(since, control.clock.now())
+        which = service.EventQuery(kind=kind, object=own_name, network=network, since=begin)
 
         def check() -> None:
             object_names.refuse_unknown(control)

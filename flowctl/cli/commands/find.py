@@ -7,11 +7,13 @@ from typing import Annotated
 import typer
 
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import show_table
+from flowctl.cli.frame.output import is_whole, show_pages, show_table
+from flowctl.cli.frame.output_filters import row_filter
 from flowctl.cli.frame.session import session_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.tags import selector
 from flowctl.output.presenters import wording
+from flowctl.output.render.basics import searches
 from flowctl.output.render.calls.found_runs import found_table
 from flowctl.services.records.call_selectors import no_match
 from flowctl.services.runs import found_runs as search
@@ -47,5 +49,14 @@ def find(
         if not runs.rows:
             raise no_match(control, CallFilter(tags=chosen))
 
-        table = found_table(runs, control.clock.now())
+        now = control.clock.now()
+        table = found_table(runs, now)
+        matching = wording.row_filter(control, row_filter(session.flags))
+        if matching and any(cut.is_limit for cut in runs.cuts):
+            pages = (found_table(page, now) for page in search.pages(control, chosen))
+            if is_whole(ctx, session.flags, "rows"):
+                show_pages(pages, session.flags)
+                return
+            table = searches.search(pages, matching, rows)
+
         show_table(wording.table(control, table), session.flags, "-r shows more")

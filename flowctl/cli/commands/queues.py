@@ -29,7 +29,7 @@ from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.addresses import QueueName, is_dead
-from flowctl.output.presenters.queues import message_pages, message_table
+from flowctl.output.presenters.queues import message_pages, read_messages
 from flowctl.output.render.basics.message_bodies import pretty
 from flowctl.output.render.networks.flow_tables import queues as queue_table
 from flowctl.services.cluster import health
@@ -96,24 +96,16 @@ def peek(
             show_pages(message_pages(control, name), session.flags)
             return
 
+        messages, table = read_messages(control, name, limit, row_filter(session.flags), offset)
+        if messages and (why := blocked_messages.reason(control, name)):
+            print_message(session.flags, f"{name} is waiting: {why}")
+
         if full and not is_for_programs(session.flags):
-            oldest = queues.oldest(control, name, limit, offset)
-            _report_wait(session, control, name, has_messages=bool(oldest.rows))
-            for message in oldest.rows:
+            for message in messages:
                 emit(f"{message.id}  {message.content_type}\n{pretty(message)}\n\n")
-            report_cuts(session.flags, oldest.cuts)
-            return
-
-        table = message_table(control, name, limit, row_filter(session.flags), offset)
-        _report_wait(session, control, name, has_messages=bool(table.rows))
-        show_table(table, session.flags)
-
-
-def _report_wait(
-    session: Session, control: Control, queue: QueueName, *, has_messages: bool
-) -> None:
-    if has_messages and (why := blocked_messages.reason(control, queue)):
-        print_message(session.flags, f"{queue} is waiting: {why}")
+            report_cuts(session.flags, table.cuts)
+        else:
+            show_table(table, session.flags)
 
 
 @app.command(name="purge", epilog="flowctl queue purge price")

@@ -17,6 +17,7 @@ from flowctl.cli.frame.output import (
     emit,
     is_for_programs,
     print_message,
+    report_cuts,
     show_lines,
     show_object,
     show_rows,
@@ -30,6 +31,8 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.run_folding import Unfolding
 from flowctl.model.calls.run_nodes import TracedRun
+from flowctl.model.calls.tags import cuts_of_tags
+from flowctl.model.cuts import bounded
 from flowctl.output.render.basics.lines import EMPTY, Line
 from flowctl.output.render.basics.table import Document, builtin
 from flowctl.output.render.calls.traces import trace_document, trace_text
@@ -106,10 +109,10 @@ def _selected_ids(
 ) -> list[str]:
     """Return the newest `limit` runs that the options select, the oldest first."""
     call_filter = call_selectors.selecting(control, CallFilter(), tag, ran_by)
-    ids = call_selectors.run_ids(control, call_filter, limit + 1)
-    if len(ids) > limit:
-        print_message(session.flags, f"more runs match; these are the newest {limit} (see --limit)")
-    return [*reversed(ids[:limit])]
+    ids, cuts = bounded(partial(call_selectors.run_ids, control, call_filter), limit)
+    note = f"more runs match; these are the newest {limit}"
+    report_cuts(session.flags, (cut._replace(note=note) for cut in cuts))
+    return [*reversed(ids)]
 
 
 def _read_runs(
@@ -176,16 +179,18 @@ def _show_documents(
         show_lines(map(builtin, all_calls), flags)
         return
 
+    run_tags = [tags.of_run(control, run_calls[0].run_id) for run_calls in runs]
+    report_cuts(flags, cuts_of_tags(run_tags))
     documents: list[Document] = [
         trace_document(
             run_calls,
             replays.of_run(control, run_calls),
             waits.explain(control, run_calls),
-            tags.of_run(control, run_calls[0].run_id),
+            of_run,
             run_states.of_call(control, run_calls[0]),
             separate_runs.started_by(control, run_calls),
         )
-        for run_calls in runs
+        for run_calls, of_run in zip(runs, run_tags, strict=True)
     ]
 
     names = (f"call/{call.id}" for call in all_calls)

@@ -26,7 +26,7 @@ from flowctl.cli.frame.handled_options import HANDLED, WARNINGS, note_handled
 from flowctl.cli.frame.output_filters import run_jq, shape_table
 from flowctl.cli.frame.streams import is_utf8, write_stderr
 from flowctl.errors import InvalidInput
-from flowctl.model.cuts import Cut
+from flowctl.model.cuts import Cut, titled
 from flowctl.output.render.basics import text_width
 from flowctl.output.render.basics.columns import column_keys
 from flowctl.output.render.basics.escapes import escape_controls
@@ -483,7 +483,7 @@ def sheet_text(sheet: Sheet, flags: Flags) -> str:
     parts = ["".join(f"{key + ':':<{width}}  {value}\n" for key, value in properties)]
     for title, table in sheet.tables:
         if table.rows:
-            parts.append(f"{printable(table.titled(title))}\n{_indent(grid(table, flags))}")
+            parts.append(f"{printable(titled(title, table.cuts))}\n{_indent(grid(table, flags))}")
     parts += [f"{printable(title)}\n{_indent(harmless(text))}" for title, text in sheet.texts]
     return "\n".join(parts)
 

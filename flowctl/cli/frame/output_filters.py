@@ -43,6 +43,7 @@ def check_columns(empty: Table, flags: Flags) -> None:
 
 def row_filter(flags: Flags) -> RowFilter | None:
     """Return `--filter` for a search that precedes the cut of a listing."""
+    note_handled("--filter")
     return partial(_matching_rows, flags.filter) if flags.filter else None
 
 

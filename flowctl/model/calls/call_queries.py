@@ -21,7 +21,7 @@ class CallFilter(Struct, frozen=True, kw_only=True):
     socket: str = ""
     """`processor.socket`."""
     plug: str = ""
-    """No index covers it, so it suits only failures and other few calls."""
+    """No index covers it, so combine it with a socket or a status."""
     version: int = 0
     """The version of the processor that ran them; 0 for any."""
     ran_by: tuple[tuple[str, str], ...] = ()
@@ -57,8 +57,6 @@ class CallFilter(Struct, frozen=True, kw_only=True):
     """Maximum of the total count; None counts all, which may take long."""
 
 
-MOST_COUNTED = 100_000
-"""The maximum number of calls that are counted: counting millions takes seconds."""
 SORTED_AT_ONCE = ("received_at",)
 """Columns with an index, by which any number of calls can be sorted."""
 SORTED_IF_FEW = (

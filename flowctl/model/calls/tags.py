@@ -23,10 +23,13 @@ from flowctl.model.calls.messages import Message
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tag_spellings import findable
 from flowctl.model.calls.values import Value
+from flowctl.model.cuts import Cut
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Argument, Socket
 from flowctl.portable.tasks.tags import MAX_TAGS, NAME
 
+MOST_SHOWN = 50
+"""Tags of a run that are read; a scatter may add one for each value."""
 MAX_TERM = 1000
 """Characters of a part of a selector."""
 Selector = tuple[str, ...]
@@ -103,6 +106,17 @@ class KeyedCall(NamedTuple):
 def tags_text(tags: Iterable[Tag]) -> str:
     """Return tags in one line: `order=4711 shop=ch`."""
     return " ".join(f"{tag.name}={tag.value}" for tag in tags)
+
+
+def cuts_of_tags(of_runs: Iterable[Sequence[Tag]]) -> tuple[Cut, ...]:
+    """Return a cut if one of these runs may have more tags than were read."""
+    is_cut = any(len(tags) >= MOST_SHOWN for tags in of_runs)
+    return (Cut(f"only the first {MOST_SHOWN} tags of a run are listed"),) if is_cut else ()
+
+
+def run_tags_text(tags: Sequence[Tag]) -> str:
+    """Return `tags_text`, and whether the run may have more tags."""
+    return tags_text(tags) + (f" (the first {len(tags)})" if cuts_of_tags([tags]) else "")
 
 
 def selector(texts: object) -> Selector:

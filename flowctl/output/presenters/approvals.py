@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from itertools import count, takewhile
 from typing import NamedTuple
 
@@ -11,7 +12,7 @@ from msgspec.structs import replace
 from flowctl.model.calls.approvals import Approval
 from flowctl.model.cuts import Cut, at_limit
 from flowctl.output.presenters.selection import Page, Selection
-from flowctl.output.render.basics.searches import RowFilter, search
+from flowctl.output.render.basics.searches import RowFilter, search_objects
 from flowctl.output.render.basics.table import Sheet, Table, tables
 from flowctl.output.render.calls.approvals import approval_sheet, approvals
 from flowctl.services.calls.approvals import count_pending, find, pending, refusals, with_tags
@@ -35,7 +36,10 @@ def read_inbox(control: Control, which: Selection) -> Inbox:
     skipped = (which.page - 1) * rows
     searched = 0
     if which.matching:
-        waiting, matches = _search(control, which, which.matching, rows, skipped)
+        view = partial(approvals, now=control.clock.now())
+        wanted = range(skipped, skipped + rows)
+        pages = _pages(control, which)
+        waiting, matches = search_objects(pages, view, which.matching, wanted, "oldest")
         cuts, searched = matches.cuts, matches.searched
     else:
         waiting = _pending(control, which, rows, skipped)
@@ -52,26 +56,6 @@ def _cuts(control: Control, which: Selection, listed: int) -> tuple[Cut, ...]:
     if which.page > 1:
         cut = cut._replace(note=f"page {which.page} has {listed:,} of {total:,}")
     return (cut,) if total > listed else ()
-
-
-def _search(
-    control: Control, which: Selection, matching: RowFilter, rows: int, skipped: int
-) -> tuple[list[Approval], Table]:
-    """Return the matching calls, and their table."""
-    matches: dict[str, Approval] = {}
-    page: list[Approval] = []
-
-    def view(waiting: Sequence[Approval]) -> Table:
-        page[:] = waiting
-        return approvals(waiting, control.clock.now())
-
-    def keep(table: Table) -> Sequence[int]:
-        indexes = matching(table)
-        matches.update((page[index].id, page[index]) for index in indexes)
-        return indexes
-
-    table = search(tables(_pages(control, which), view), keep, rows, "oldest", skipped)
-    return [matches[name] for name in table.names], table
 
 
 def _pending(control: Control, which: Selection, rows: int, offset: int) -> list[Approval]:

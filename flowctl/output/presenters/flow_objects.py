@@ -116,7 +116,8 @@ def _describe_socket(control: Control, name: str) -> Sheet:
     sheet = flow_views.socket_sheet(
         sockets.as_shown(control, socket), all_plugs, now, waiting, rates_table
     )
-    sheet = replace(sheet, tables=(*sheet.tables, *_wait_tables(control, [socket])))
+    all_tables = (*sheet.tables, *_wait_tables(control, [socket]))
+    sheet = replace(sheet, tables=all_tables, cuts=waiting.cuts)
     sheet = _with_webhook(control, sheet, socket)
     processor = processors.find(control, address_of(socket.network, socket.processor))
     obstacle = socket_state.held_sockets(processor).get(socket.name)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -10,9 +10,10 @@ from msgspec.structs import replace
 
 from flowctl.errors import Denied
 from flowctl.model.addresses import QueueName
+from flowctl.model.calls.messages import Message
 from flowctl.model.summaries import QueueRow, urgency
 from flowctl.output.presenters.selection import Page, Selection
-from flowctl.output.render.basics.searches import RowFilter, search
+from flowctl.output.render.basics.searches import RowFilter, search_objects
 from flowctl.output.render.basics.table import Sheet, Table, bounded_table, builtin, tables
 from flowctl.output.render.calls import backlog_tags as tag_views
 from flowctl.output.render.calls import call_tables as traffic_views
@@ -40,19 +41,34 @@ def message_table(
     matching: RowFilter | None = None,
     skipped: int = 0,
 ) -> Table:
+    """Return the table of `read_messages`."""
+    return read_messages(control, queue, rows, matching, skipped)[1]
+
+
+def read_messages(
+    control: Control, queue: QueueName, rows: int, matching: RowFilter | None, skipped: int
+) -> tuple[list[Message], Table]:
     """Return the oldest messages of a queue that match, after the first `skipped`."""
+    view = partial(traffic_views.messages, now=control.clock.now())
     if matching:
-        return search(message_pages(control, queue), matching, rows, "oldest", skipped)
+        wanted = range(skipped, skipped + rows)
+        pages = _all_messages(control, queue)
+        return search_objects(pages, partial(view, is_page=True), matching, wanted, "oldest")
+
     oldest = queues.oldest(control, queue, rows, skipped)
-    return bounded_table(oldest, lambda page: traffic_views.messages(page, control.clock.now()))
+    return oldest.rows, bounded_table(oldest, view)
 
 
 def message_pages(control: Control, queue: QueueName) -> Iterator[Table]:
     """Yield all messages of a queue, a table for each page."""
     return tables(
-        (hidden_messages.shown(control, queue, page) for page in queues.browse(control, queue)),
+        _all_messages(control, queue),
         lambda page: traffic_views.messages(page, control.clock.now(), is_page=True),
     )
+
+
+def _all_messages(control: Control, queue: QueueName) -> Iterator[Sequence[Message]]:
+    return (hidden_messages.shown(control, queue, page) for page in queues.browse(control, queue))
 
 
 def _queue(control: Control, name: str) -> Sheet:

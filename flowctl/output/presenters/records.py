@@ -10,12 +10,12 @@ from msgspec.structs import replace
 from flowctl.base.text.approval_links import hide_links_in_body
 from flowctl.base.text.formatting import first_of, plural
 from flowctl.errors import NotFound
-from flowctl.model.calls.call_queries import MOST_COUNTED, CallFilter
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.runs import RunStatus
-from flowctl.model.calls.tags import Tag
+from flowctl.model.calls.tags import cuts_of_tags
 from flowctl.model.calls.values import Value
-from flowctl.model.cuts import Cut, End, at_limit
+from flowctl.model.cuts import MOST_COUNTED, Cut, End, at_limit
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.output.presenters.selection import Page, Selection
 from flowctl.output.render.basics.searches import RowFilter, reverse, search
@@ -105,16 +105,7 @@ def _describe_call(control: Control, name: str) -> Sheet:
     if located.given:  # from the message of a queued call
         given = Value(hide_links_in_body(located.given.body), located.given.content_type)
         records = replace(records, given=given)
-    sheet = traffic_views.call_sheet(records, control.clock.now(), waits=located.waits)
-    return replace(sheet, cuts=_cuts_of_tags(records.tags))
-
-
-def _cuts_of_tags(shown: Sequence[Tag]) -> tuple[Cut, ...]:
-    return (
-        (Cut(f"only the first {len(shown)} tags are listed"),)
-        if len(shown) >= tags.MOST_SHOWN
-        else ()
-    )
+    return traffic_views.call_sheet(records, control.clock.now(), waits=located.waits)
 
 
 def describe_run(control: Control, name: str) -> Sheet:
@@ -148,11 +139,11 @@ def describe_run(control: Control, name: str) -> Sheet:
         kind="run",
         name=row.id,
         properties=tuple((key, reasons if key == "partial" else text) for key, text in properties)
-        + traffic_views.tags_property(tagged, may_be_cut=len(tagged) >= tags.MOST_SHOWN),
+        + traffic_views.tags_property(tagged),
         document=document | {"parts": builtin(parts), "replayed_as": replayed},
         tables=(("Calls", traffic_views.calls(_most_telling(run_calls), now)),),
         texts=_omitted_calls(row.id, len(run_calls) - _CALLS_OF_RUN),
-        cuts=_cuts_of_tags(tagged),
+        cuts=cuts_of_tags([tagged]),
     )
 
 

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.run_queries import RunFilter, parse_statuses, parse_waits
+from flowctl.model.calls.tags import cuts_of_tags
+from flowctl.model.cuts import Cut, at_limit
 from flowctl.model.ids import RunId
+from flowctl.model.listed_runs import ListedRun
 from flowctl.output.presenters.records import describe_run
 from flowctl.output.presenters.selection import Page, Selection
 from flowctl.output.render.basics.searches import RowFilter, search
@@ -42,7 +45,13 @@ def run_filter(selection: Selection) -> RunFilter:
 def _list_runs(control: Control, selection: Selection) -> Table:
     which = run_filter(selection)
     page = run_list.newest(control, which, selection.rows)
-    return replace(run_lists.runs(page.runs, control.clock.now()), cuts=page.cuts)
+    # In a table, the tags end with an ellipsis.
+    cuts = page.cuts if selection.is_for_people else page.cuts + _cuts_of_tags(page.runs)
+    return replace(run_lists.runs(page.runs, control.clock.now()), cuts=cuts)
+
+
+def _cuts_of_tags(runs: Sequence[ListedRun]) -> tuple[Cut, ...]:
+    return cuts_of_tags(run.tags for run in runs)
 
 
 def _search_runs(control: Control, selection: Selection, matching: RowFilter) -> Table:
@@ -51,16 +60,21 @@ def _search_runs(control: Control, selection: Selection, matching: RowFilter) ->
 
 def _all_runs(control: Control, selection: Selection) -> Iterator[Table]:
     pages = run_list.pages(control, run_filter(selection))
-    with_cells = selection.needs_cells
-    return tables(
-        pages, lambda runs: run_lists.runs(runs, control.clock.now(), with_cells=with_cells)
-    )
+
+    def view(runs: Sequence[ListedRun]) -> Table:
+        table = run_lists.runs(runs, control.clock.now(), with_cells=selection.needs_cells)
+        return replace(table, cuts=_cuts_of_tags(runs))
+
+    return tables(pages, view)
 
 
 def _describe_run(control: Control, name: str) -> Sheet:
     sheet = describe_run(control, name)
     approvals = run_list.approvals_of(control, RunId(sheet.name))
-    return replace(sheet, document=sheet.document | {"approvals": approvals})
+    cuts = sheet.cuts
+    if len(approvals) == run_list.MOST_APPROVALS:
+        cuts += (at_limit(len(approvals), "first").referring_to("flowctl ls approvals"),)
+    return replace(sheet, document=sheet.document | {"approvals": approvals}, cuts=cuts)
 
 
 PAGES = {"run": Page(_list_runs, _describe_run, _all_runs, _search_runs)}

@@ -89,13 +89,14 @@ def _newest_calls(control: Control, subject: Subject, limit: int) -> Sequence[Ca
             network=subject.network,
             processor=name,
             socket=subject.socket,
+            plug=subject.plug,
             limit=limit,
         )
         calls += control.store.traffic.calls.page_after(call_filter)[0]
     if len(subject.processors) > 1:
         now = control.clock.now()
         calls.sort(key=lambda call: call.received_at or call.finished_at or now, reverse=True)
-    return [call for call in calls if subject.plug in ("", call.plug)][:limit]
+    return calls[:limit]
 
 
 def _inputs(

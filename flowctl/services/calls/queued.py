@@ -32,6 +32,7 @@ from flowctl.model.calls.messages import Failure, Message, Timer
 from flowctl.model.calls.values import Value
 from flowctl.model.calls.waits import held_text
 from flowctl.model.cluster.access import Role
+from flowctl.model.cuts import ALL, at_limit
 from flowctl.model.ids import CallId, RunId, is_id
 from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.states import CallStatus
@@ -247,16 +248,20 @@ def _find_delayed(control: Control, timer: Timer) -> QueuedCall:
 def records(control: Control, call: Call) -> CallRecords:
     """Return all records of a call."""
     given, result = payloads(control, call)
-    outputs, _ = calls.page(control, CallFilter(parent=call.id, ascending=True))
+    outputs, total = calls.page(control, CallFilter(parent=call.id, ascending=True))
+    cut = at_limit(len(outputs), "first", total).referring_to(f"flowctl trace {call.id[:12]}")
+    newest_events, event_cuts = events.of_call(control, call.id, limit=50)
     return CallRecords(
         call=call,
         given=given,
         result=result,
         sent=outputs,
         again=control.store.traffic.calls.replays([call.id]),
-        events=events.of_call(control, call.id, limit=50),
+        events=newest_events,
         tags=tags.of_run(control, call.run_id),
         dropped_sends=events.dropped_sends(control, call.id),
+        sent_cuts=(cut,) if total > len(outputs) else (),
+        event_cuts=event_cuts,
     )
 
 
@@ -287,7 +292,7 @@ def run(control: Control, name: str) -> list[Call]:
         NotFound: there is neither such a run nor such a call.
     """
     try:
-        return waits.with_held(control, calls.trace(control, name))
+        return waits.with_held(control, calls.trace(control, name), ALL)
     except NotFound:
         return [find_first(control, name).call]
 

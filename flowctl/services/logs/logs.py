@@ -11,6 +11,7 @@ import json
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from operator import attrgetter
 from pathlib import Path
@@ -26,10 +27,10 @@ from flowctl.base.text.approval_links import hide_links
 from flowctl.base.text.environments import covers
 from flowctl.base.text.formatting import first_of
 from flowctl.base.text.terminal_text import final_text, without_sequences
-from flowctl.errors import InvalidInput, NotFound
+from flowctl.errors import InvalidInput, NotFound, StateDenied
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
-from flowctl.model.cuts import Bounded, at_limit
+from flowctl.model.cuts import ALL, Bounded, Cut, at_limit
 from flowctl.model.ids import suggest_id
 from flowctl.model.networks.naming import nearest
 from flowctl.model.networks.short_names import shortest_names
@@ -38,8 +39,10 @@ from flowctl.services.control import Control
 
 MOST_BYTES = 4_000_000
 """The number of bytes that are read first from the end of each file."""
-_MOST_CALLS = 500
-_ALL_RUNS = 2**31 - 1
+MOST_CALLS = 10_000
+"""The newest calls whose recorded output is read; it replaces lines that no log has."""
+_FOLLOWED_CALLS = 500
+"""The same for each look while following."""
 _MOST_UNTAGGED = 2000
 _ID = lazy_compile("[0-9a-f]{32}")
 _LONG = timedelta(days=1)
@@ -117,7 +120,7 @@ def read(
     names = log_filter.names
     logs = [file for file in files(folder, log_filter) if _may_mention(source_of(file), names)]
     tails = {file: _tail(file) for file in logs}
-    printed = list(_printed_lines(control, log_filter))
+    printed, unread_before = _printed_lines(control, log_filter, MOST_CALLS)
 
     def merged() -> list[Line]:
         streams = [*(_lines_about(lines, names) for lines in tails.values()), list(others)]
@@ -138,6 +141,9 @@ def read(
 
     if 0 < limit < len(lines):
         return Bounded(lines[-limit:], (at_limit(limit),))
+    if unread_before and unread_before >= (log_filter.since or _EARLIEST):
+        note = f"beside the log files, only the newest {MOST_CALLS:,} calls were searched"
+        return Bounded(lines, (Cut(f"{note}; --tag and --until select others"),))
     return Bounded(lines)
 
 
@@ -174,7 +180,7 @@ def of_tagged_runs(
     """
     if not (log_filter.tags and any(streams)):
         return streams
-    matches = control.store.tags.matches(log_filter.tags, log_filter.network, _ALL_RUNS)
+    matches = control.store.tags.matches(log_filter.tags, log_filter.network, ALL)
     runs = {match.run_id for match in matches}
     return [
         [line for line in lines if not runs.isdisjoint([line.run_id, *_ID.findall(line.text)])]
@@ -250,7 +256,7 @@ def follow(
 
     for _ in poll(_PAUSE):
         # Read before the files, which then have the lines of these calls, if they were logged.
-        printed = list(_printed_lines(control, replace(log_filter, since=since)))
+        printed = _printed_lines(control, replace(log_filter, since=since), _FOLLOWED_CALLS)[0]
         log_files = files(folder, log_filter)
         fresh = [line for file in log_files for line in _read_new_lines(file, offsets, log_filter)]
         fresh = tagged.take(control, [*fresh, *others()])
@@ -399,18 +405,29 @@ def _moment(text: object, before: datetime) -> datetime:
         return before
 
 
-def _printed_lines(control: Control, log_filter: Filter) -> Iterator[Line]:
-    """Return the recorded output of functions, with the end time of their calls."""
+def _printed_lines(
+    control: Control, log_filter: Filter, limit: int
+) -> tuple[list[Line], datetime | None]:
+    """Return the recorded output of functions, and the time before which calls were not read."""
     # Filters of calls go by when they were received, which may be long before their end.
     begin = log_filter.since - _LONG if log_filter.since else None
-    which = CallFilter(network=control.settings.network, since=begin, tags=log_filter.tags)
-    recorded, _ = control.store.traffic.calls.page(replace(which, limit=_MOST_CALLS, most=0))
-    for listed in recorded:
-        ended = listed.finished_at
-        if ended is None or (log_filter.since is not None and ended < log_filter.since):
-            continue
-        if _is_named(f"{listed.socket} {listed.worker}", log_filter.names):
-            yield from _output(control.store.traffic.calls.get(listed.id))
+    which = CallFilter(
+        network=control.settings.network,
+        since=begin,
+        until=log_filter.until,
+        tags=log_filter.tags,
+        limit=limit,
+    )
+
+    with suppress(StateDenied):  # an account with hidden payloads
+        calls, unread_before = control.store.traffic.calls.with_output(which)
+        since = log_filter.since or _EARLIEST
+        ended = (call for call in calls if call.finished_at and call.finished_at >= since)
+        named = (
+            call for call in ended if _is_named(f"{call.socket} {call.worker}", log_filter.names)
+        )
+        return [line for call in named for line in _output(call)], unread_before
+    return [], None
 
 
 def _output(call: Call) -> list[Line]:

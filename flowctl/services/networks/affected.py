@@ -27,6 +27,7 @@ from flowctl.model.addresses import (
     with_processor,
 )
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.cuts import ALL
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, SocketSpec
 from flowctl.model.networks.naming import leaves_network, plug_queue
 from flowctl.model.networks.words import words_for
@@ -174,7 +175,7 @@ def _join_warnings(control: Control, changes: Changes) -> Iterator[str]:
             if _rule(before) == _rule(after):
                 continue
             socket = _present_queue(changes, named_queue(changes.network, change.name))
-            if count := sum(pile.count for pile in joins.piles(socket=socket)):
+            if count := sum(pile.count for pile in joins.piles(socket=socket, limit=ALL)):
                 yield (
                     f"the join of {change.name} gets another rule while it holds"
                     f" {plural(count, 'value')}; values of runs that have begun may stay unpaired,"
@@ -184,7 +185,7 @@ def _join_warnings(control: Control, changes: Changes) -> Iterator[str]:
             if isinstance(after, PlugSpec) and after.gather:
                 continue
             socket = _present_queue(changes, queue_of(changes.network, SocketName(before.target)))
-            keys = [gathering.key for gathering in joins.gatherings(socket=socket)]
+            keys = [gathering.key for gathering in joins.gatherings(socket=socket, limit=ALL)]
             if count := sum(key.startswith(f"{change.name}:") for key in keys):
                 yield (
                     f"{change.name} stops gathering while it holds "

@@ -15,6 +15,7 @@ from flowctl.errors import StateDenied
 from flowctl.model.addresses import QueueName, is_trash
 from flowctl.model.calls.held_calls import HeldCall, HeldCount, HeldQuery, HoldReason
 from flowctl.model.calls.messages import Outgoing, Timer
+from flowctl.model.cuts import ALL
 from flowctl.services.control import Control
 
 
@@ -69,7 +70,7 @@ def held_calls(
 
 def count_held(control: Control, query: HeldQuery) -> list[HeldCount]:
     """Return how many calls are held at each socket, and why."""
-    return control.store.traffic.held.counts(query)
+    return control.store.traffic.held.counts(query, limit=ALL)
 
 
 def count_approvals(control: Control, *, network: str) -> dict[QueueName, int]:

@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import Pipeline, name_of, node_id
 from flowctl.model.calls.pointers import read_pointer
-from flowctl.model.calls.tags import Tag
+from flowctl.model.calls.tags import MOST_SHOWN, Tag
 from flowctl.planning import tagged_calls
 from flowctl.services.control import Control
 from flowctl.services.records import call_descent, tags
@@ -32,7 +32,7 @@ def of_running(control: Control, call: Call) -> list[Tag]:
 
 def are_common(of_run: Sequence[Tag]) -> bool:
     """Return whether the tags that were read of a run are complete, and apply to all its calls."""
-    return len({tag.name for tag in of_run}) == len(of_run) < tags.MOST_SHOWN
+    return len({tag.name for tag in of_run}) == len(of_run) < MOST_SHOWN
 
 
 def of_calls(
@@ -54,7 +54,7 @@ def of_calls(
         for ancestor in ancestors[call_id]:
             names = {tag.name for tag in (*own, *common)}
             own += sorted(tag for tag in received.get(ancestor, ()) if tag.name not in names)
-        by_call[call_id] = [*own, *common][: tags.MOST_SHOWN]
+        by_call[call_id] = [*own, *common][:MOST_SHOWN]
     return by_call
 
 

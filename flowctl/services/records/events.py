@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from datetime import datetime
+from functools import partial
 from operator import attrgetter
 from typing import Any
 
@@ -50,10 +51,11 @@ def newest_pages(control: Control, which: EventQuery, rows: int = 500) -> Iterat
         )
 
 
-def of_call(control: Control, call_id: str, limit: int) -> list[Event]:
+def of_call(control: Control, call_id: str, limit: int) -> Bounded[Event]:
     """Return the newest events of a call, oldest first; of its progress only the last report."""
-    others = control.store.events.without_progress(call_id, limit)
-    return sorted([*others, *_last_report(control, call_id)], key=attrgetter("id"))
+    others, cuts = bounded(partial(control.store.events.without_progress, call_id), limit)
+    in_order = sorted([*others, *_last_report(control, call_id)], key=attrgetter("id"))
+    return Bounded(in_order, cuts).referring_to(f"flowctl events call {call_id}")
 
 
 def latest_data(control: Control, call_id: str) -> Any:

@@ -18,6 +18,7 @@ from flowctl.errors import BrokerDenied, Denied, FlowError, PublishFailed, Unava
 from flowctl.model.addresses import network_of, split_queue
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.tags import (
+    MOST_SHOWN,
     Match,
     Selector,
     Tag,
@@ -35,8 +36,6 @@ from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog
 
-MOST_SHOWN = 50
-"""Tags of a run that are read; a scatter may add one for each value."""
 ALL = 1 << 40
 """A limit that all runs are within."""
 _PORTION = 500

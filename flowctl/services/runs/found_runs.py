@@ -34,10 +34,10 @@ from flowctl.model.calls.held_calls import HeldQuery
 from flowctl.model.calls.messages import Message, SendOptions
 from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.calls.runs import OF_OPEN_RECORD, RunStatus, SentCall
-from flowctl.model.calls.tags import FoundRun, Match, RunLocation, Selector
+from flowctl.model.calls.tags import FoundRun, Match, RunLocation, Selector, cuts_of_tags
 from flowctl.model.calls.values import NULL
 from flowctl.model.calls.wait_reasons import STATUS_OF_HELD
-from flowctl.model.cuts import Bounded, bounded
+from flowctl.model.cuts import Bounded, Cut, bounded
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.naming import resolve_target
 from flowctl.model.states import CallStatus
@@ -63,7 +63,25 @@ _SHORT_QUEUE = 200
 def find(control: Control, selector: Selector, limit: int = ROWS) -> Bounded[FoundRun]:
     """Return the newest runs that match a selector."""
     matches, cuts = bounded(lambda count: tags.matches(control, selector, count), limit)
-    return Bounded([describe(control, match) for match in matches], cuts)
+    runs = [describe(control, match) for match in matches]
+    return Bounded(runs, cuts + _cuts_within(runs))
+
+
+def pages(control: Control, selector: Selector) -> Iterator[Bounded[FoundRun]]:
+    """Yield all of them, the newest first."""
+    for matches in tags.portions(tags.matches(control, selector, tags.ALL)):
+        runs = [describe(control, match) for match in matches]
+        yield Bounded(runs, _cuts_within(runs))
+
+
+def _cuts_within(runs: Sequence[FoundRun]) -> tuple[Cut, ...]:
+    """Return what the tags and the locations of these runs may lack."""
+    of_locations = (
+        Cut(f"run {run.id[:12]} may have more waiting calls; see flowctl trace {run.id[:12]}")
+        for run in runs
+        if len(run.places) >= _MOST_SENT
+    )
+    return (*cuts_of_tags(run.tags for run in runs), *of_locations)
 
 
 def describe(control: Control, match: Match) -> FoundRun:
@@ -116,8 +134,9 @@ def _done_locations(control: Control, runs: Sequence[Run], match: Match) -> list
 
 def _unrecorded_locations(control: Control, match: Match) -> list[RunLocation]:
     """Return the locations of a run whose first message no worker has recorded."""
-    held = [*map(waits.call_of_held, waits.held_calls(control, HeldQuery(run_id=match.run_id)))]
-    return [*_open_locations(control, held)] or [location_without_record(control, match)]
+    held = waits.held_calls(control, HeldQuery(run_id=match.run_id), _MOST_SENT)
+    locations = _open_locations(control, [*map(waits.call_of_held, held)])
+    return [*locations] or [location_without_record(control, match)]
 
 
 def _with_present_names(
@@ -267,7 +286,7 @@ def _open_locations(control: Control, waiting: Sequence[Call]) -> Iterator[RunLo
     held = {
         call.message.id: STATUS_OF_HELD[call.reason]
         for run_id in {call.run_id for call in waiting}
-        for call in waits.held_calls(control, HeldQuery(run_id=run_id))
+        for call in waits.held_calls(control, HeldQuery(run_id=run_id), _MOST_SENT)
     }
     decided = waits.decided_calls(control, waiting)
     obstacle = cache(partial(obstacle_of, control))

@@ -28,7 +28,7 @@ from flowctl.model.calls.joining import (
     field_key,
     required_inputs,
 )
-from flowctl.model.cuts import Bounded, at_limit, bounded
+from flowctl.model.cuts import ALL, Bounded, at_limit, bounded
 from flowctl.model.networks.flow import Socket, join_text
 from flowctl.model.networks.naming import nearest
 from flowctl.model.summaries import JoinRow
@@ -41,7 +41,6 @@ MOST_PILES = 1000
 MOST_GATHERS = 200
 MOST_VALUES = 50
 """In the details of a join."""
-_ALL = 2**31 - 2
 
 
 def list_joins(control: Control, network: str = "", processor: str = "") -> list[JoinRow]:
@@ -76,13 +75,13 @@ def _read(
     is_cut = False
     for queue in queues:
         read_piles = partial(stored.piles, network, queue)
-        piles, cuts = bounded(read_piles, _ALL if is_whole else MOST_PILES)
+        piles, cuts = bounded(read_piles, ALL if is_whole else MOST_PILES)
         if cuts:  # an argument beyond the cut would seem to be missing
-            piles = read_piles(_ALL, keys=sorted({pile.key for pile in piles}))
+            piles = read_piles(ALL, keys=sorted({pile.key for pile in piles}))
         rows += _join_rows(control, known, piles)
 
         read_gathers = partial(stored.gatherings, network, queue)
-        gathers = bounded(read_gathers, _ALL if is_whole else MOST_GATHERS)
+        gathers = bounded(read_gathers, ALL if is_whole else MOST_GATHERS)
         rows += [_gather_row(known[row.socket], row) for row in gathers.rows if row.socket in known]
         is_cut |= bool(cuts or gathers.cuts)
 

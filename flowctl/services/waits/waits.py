@@ -208,10 +208,10 @@ def find(control: Control, name: str, *, groups: int) -> Wait:
     return max(chosen, key=lambda wait: wait.count)
 
 
-def held_calls(control: Control, query: HeldQuery) -> list[HeldCall]:
-    """Return as many held calls as are explained at once; none to accounts that only call."""
+def held_calls(control: Control, query: HeldQuery, limit: int = _MOST_EXPLAINED) -> list[HeldCall]:
+    """Return the oldest held calls; none to accounts that only call."""
     with suppress(StateDenied):
-        return stored_calls.held_calls(control, query, limit=_MOST_EXPLAINED)
+        return stored_calls.held_calls(control, query, limit=limit)
     return []
 
 
@@ -297,18 +297,18 @@ def _explain_values(control: Control, ids: Sequence[str]) -> dict[str, str]:
     return sentences
 
 
-def with_held(control: Control, calls: Sequence[Call]) -> list[Call]:
-    """Add the held calls and the queued steps of their runs to calls.
+def with_held(control: Control, calls: Sequence[Call], limit: int = _MOST_EXPLAINED) -> list[Call]:
+    """Add the held calls and the queued steps of their runs to calls, up to `limit` of each.
 
     Most of these have no record.
     """
     known = {call.id: call for call in calls}
     for run_id in dict.fromkeys(call.run_id for call in calls):
-        for held in held_calls(control, HeldQuery(run_id=run_id)):
+        for held in held_calls(control, HeldQuery(run_id=run_id), limit):
             known.setdefault(held.message.id, call_of_held(held))
     with suppress(StateDenied):
         unrecorded = (step for step in _sent_steps(control, calls) if step.id not in known)
-        known |= {step.id: step for step in islice(unrecorded, _MOST_EXPLAINED)}
+        known |= {step.id: step for step in islice(unrecorded, limit)}
     return list(known.values())
 
 

@@ -112,6 +112,23 @@ class Calls(Repository):
         page = self.database.rows(query.limit(filter.limit).offset(filter.offset))
         return [listed_call(row) for row in page], self._count_calls(where, filter.most)
 
+    @snapshot
+    def with_output(self, call_filter: CallFilter) -> tuple[list[Call], datetime | None]:
+        """Return those of the newest `limit` calls that have printed something, with their output.
+
+        The second value is the time of the newest call beyond the limit, if there is one.
+        """
+        where = conditions_of(self.database, call_filter)
+        newest = CallRow.select(CallRow.at).where(*where).order_by(*_order(call_filter))
+        beyond = self.database.rows(newest.limit(1).offset(call_filter.limit))
+        unread_before = beyond[0][0] if beyond else None
+
+        where = [*where, CallRow.output != "", *([CallRow.at >= unread_before] if beyond else [])]
+        names = Call.__struct_fields__
+        query = CallRow.select(*columns(CallRow, names)).where(*where)
+        rows = self.database.rows(query.order_by(*_order(call_filter)).limit(call_filter.limit))
+        return [Call(**dict(zip(names, row, strict=True))) for row in rows], unread_before
+
     @reading
     def page_after(
         self,

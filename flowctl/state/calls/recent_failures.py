@@ -10,6 +10,7 @@ from peewee import SQL, fn
 from flowctl.model.addresses import SocketName
 from flowctl.model.calls.messages import POLL
 from flowctl.model.calls.pointers import DEADLINE_MARK
+from flowctl.model.cuts import ALL
 from flowctl.model.ids import CallId
 from flowctl.state.calls.call_conditions import NEEDS_NO_ATTENTION
 from flowctl.state.db.database import Repository, reading
@@ -37,16 +38,17 @@ class TaskCalls(NamedTuple):
 
 
 class RecentFailures(Repository):
-    """Failures by socket, among the newest `MOST_READ` of a network, or of all."""
+    """Failures by socket, of a network or of all."""
 
     @reading
     def failed(self, network: str, since: datetime) -> list[TaskCalls]:
-        """Return the calls that have failed since a time, unless they are caught or expected."""
+        """Return the newest `MOST_READ` failures since a time that are not caught or expected."""
         # Monitors read this every second, and the full query is slow to generate.
         is_recent = SQL("status = 'failed'"), CallRow.finished_at >= since
         if not select(self.database, [CallRow.id], *is_recent, limit=1):
             return []
-        return self._by_socket(network, [*is_recent, ~NEEDS_NO_ATTENTION], CallRow.finished_at)
+        where = [*is_recent, ~NEEDS_NO_ATTENTION]
+        return self._by_socket(network, where, CallRow.finished_at, MOST_READ)
 
     @reading
     def retrying(self, network: str) -> list[TaskCalls]:
@@ -54,9 +56,11 @@ class RecentFailures(Repository):
         if not select(self.database, [CallRow.id], SQL(_IS_RETRYING), limit=1):
             return []
         where = [SQL(f"{_IS_RETRYING} AND NOT {_IS_POLL} AND NOT {_IS_INTERRUPTED}")]
-        return self._by_socket(network, where, CallRow.at)
+        return self._by_socket(network, where, CallRow.at, ALL)
 
-    def _by_socket(self, network: str, where: list[Any], indexed_time: Any) -> list[TaskCalls]:
+    def _by_socket(
+        self, network: str, where: list[Any], indexed_time: Any, limit: int
+    ) -> list[TaskCalls]:
         if network:  # by its index, SQLite would read all calls of the network
             where = [*where, CallRow.network.concat("") == network]
         names = ("network", "socket", "run_id", "attempt", "finished_at", "id")
@@ -65,7 +69,7 @@ class RecentFailures(Repository):
         last = SQL("MAX(CAST(COALESCE(finished_at, 0) AS TEXT) || ' ' || id)")
         counts = fn.COUNT(SQL("*")), SQL("COUNT(DISTINCT run_id)"), SQL("SUM(attempt)")
         keys = SQL("network"), SQL("socket")
-        query = newest.limit(MOST_READ).select_from(*keys, *counts, last).group_by(*keys)
+        query = newest.limit(limit).select_from(*keys, *counts, last).group_by(*keys)
         return [
             TaskCalls(name, socket, calls, runs, int(attempts), text.partition(" ")[2])
             for name, socket, calls, runs, attempts, text in self.database.rows(query)

@@ -77,7 +77,7 @@ class Events(Repository):
 
     @reading
     def before(
-        self, before_id: int, limit: int, since: datetime | None, *, kind: str, **names: str
+        self, /, before_id: int, limit: int, since: datetime | None, *, kind: str, **names: str
     ) -> Sequence[Event]:
         """Return the events before an ID, newest first; `names` are `object` and `network`."""
         where = [*within(EventRow, kind=kind, **names), EventRow.id < before_id]

@@ -8,7 +8,7 @@ terms of a filter instead, such as `tag=` (`selector_terms.py`).
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, ClassVar
 
@@ -125,7 +125,7 @@ class ListView(View):
         """Return the filter and `faults`, if the rows that they select may not all be listed."""
         return (self.grid.filter.text, self.grid.faults) if self._is_long else ("", False)
 
-    def row_search(self) -> RowFilter | None:
+    def row_search(self, to_board: Callable[[Table], Board] = board) -> RowFilter | None:
         """Return the filter that a reader applies before it cuts a long listing."""
         text, needs_fault = self._searched_for = self._wanted_rows()
         if not (text or needs_fault):
@@ -134,7 +134,7 @@ class ListView(View):
         layouts = self.main_screen.cockpit.user_config.layouts
 
         def matching(table: Table) -> list[int]:
-            listed = board(table)
+            listed = to_board(table)
             with suppress(Misconfigured):
                 listed = select_columns(
                     listed, layouts.check_layout(self.view_name, listed).columns

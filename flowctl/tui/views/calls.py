@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from flowctl.base.text.formatting import plural
 from flowctl.errors import FlowError
-from flowctl.model.calls.call_queries import MOST_COUNTED, CallFilter
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.replay_plans import ReplayPlan
 from flowctl.model.calls.values import Value
@@ -332,23 +332,10 @@ class CallsView(ListView):
         self.read_again()
 
     def heading(self) -> list[Span]:
-        """Show the number of recorded calls if only the newest are listed."""
-        spans = super().heading()
-        board_ = self.grid.board
-        if self._last_filter and self._last_filter.input_text:
-            searched = board_.footer.rpartition("\n")[2].partition(";")[0]
-            return [*spans, Span(f"  {searched}", Tone.DIM)]
-        if board_.total > len(board_.rows):
-            many = (
-                f"more than {MOST_COUNTED:,}"
-                if board_.total > MOST_COUNTED
-                else f"{board_.total:,}"
-            )
-            newest = f"the newest {len(board_.rows):,} of {many} calls"
-            if len(self.grid.rows) == len(board_.rows):
-                return [Span(newest, Tone.STRONG), *spans[1:]]
-            spans.insert(1, Span(f"  {newest}", Tone.DIM))
-        return spans
+        """Add how far a search of the inputs has read."""
+        searched = self.grid.board.footer.rpartition("\n")[2].partition(";")[0]
+        is_searched = self._last_filter and self._last_filter.input_text and searched
+        return super().heading() + ([Span(f"  {searched}", Tone.DIM)] if is_searched else [])
 
     def command(self) -> str:
         """Return the listing as a command."""

@@ -11,6 +11,7 @@ from flowctl.base.text.formatting import age, clock_time, printable
 from flowctl.model.addresses import QueueName, is_dead, network_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Failure, Message
+from flowctl.model.cuts import titled
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords
 from flowctl.output.presenters.kinds import sheet
@@ -84,7 +85,8 @@ class Describe(TextView):
             return call_lines(value, self.main_screen.words)
 
         if self._is_yaml:
-            return [yaml_line(row) for row in to_yaml(_filled(single(value))).splitlines()]
+            notes = [f"# {cut.note}" for cut in value.cuts]
+            return [*map(yaml_line, notes + to_yaml(_filled(single(value))).splitlines())]
 
         return sheet_lines(value, self.pager.size.width - 1)
 
@@ -230,7 +232,7 @@ def _in_columns(properties: Sequence[tuple[str, str]], width: int) -> list[Line]
 def _sheet_lines(shown: Sheet, width: int) -> Iterator[Line]:
     yield from _in_columns(shown.properties, width)
     for title, table in shown.tables:
-        yield from (text.EMPTY, text.line((title, Tone.HEAD)))
+        yield from (text.EMPTY, text.line((titled(title, table.cuts), Tone.HEAD)))
         yield from _table_lines(table)
     for title, body in shown.texts:
         yield from (text.EMPTY, text.line((title, Tone.HEAD)))

@@ -7,14 +7,15 @@ from functools import partial
 from typing import Any
 
 from flowctl.output.presenters import wording
+from flowctl.output.presenters.history import change_table
+from flowctl.output.presenters.records import event_table
 from flowctl.output.render.basics.kinds import is_kind
 from flowctl.output.render.basics.lines import Span
 from flowctl.output.render.basics.lines import line as words_line
 from flowctl.output.render.basics.listing import Board, board
+from flowctl.output.render.basics.searches import RowFilter, reverse
 from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.cluster.event_feed import feed
-from flowctl.output.render.networks.history import history
-from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.networks import undo
 from flowctl.services.records import events
@@ -107,7 +108,11 @@ class Events(EventList):
             query = events.EventQuery(network=about.name)
         else:
             query = events.EventQuery(kind=about.kind, object=about.name, network=about.network)
-        return lambda control: _events(control, query)
+        return partial(_events, query, self.row_search())
+
+    def listing_command(self) -> str:
+        """Return the command without following."""
+        return self.command().replace(" -f", "", 1)
 
     def do_enter(self) -> None:
         """Open the object of the event."""
@@ -130,9 +135,10 @@ class Events(EventList):
         return line("flowctl", "events", *follow, *(["-n", scope] if scope else []))
 
 
-def _events(control: Control, which: events.EventQuery) -> Board:
-    newest = events.newest(control, which, _ROWS)
-    return board(wording.table(control, feed(reversed(newest), control.clock.now()), which.network))
+def _events(which: events.EventQuery, matching: RowFilter | None, control: Control) -> Board:
+    worded = wording.row_filter(control, matching, which.network)
+    newest_first = reverse(event_table(control, which, _ROWS, worded, feed))
+    return board(wording.table(control, newest_first, which.network))
 
 
 class History(EventList):
@@ -178,7 +184,15 @@ class History(EventList):
     def reader(self) -> Read:
         """Read the newest changes."""
         network = self.selection().network
-        return lambda control: _history(control, network)
+        matching = self.row_search()
+
+        def read(control: Control) -> Board:
+            worded = wording.row_filter(control, matching, network)
+            return board(
+                wording.table(control, change_table(control, network, _ROWS, worded), network)
+            )
+
+        return read
 
     def do_copy_entry(self) -> None:
         """Copy the command that made the change."""
@@ -210,8 +224,3 @@ class History(EventList):
         ]
         guard = self.main_screen.cockpit.guard
         self.main_screen.confirm(question, lambda: runner.shift(verb, command, act), guard)
-
-
-def _history(control: Control, network: str) -> Board:
-    entries = change_log.history(control, network, limit=_ROWS)
-    return board(wording.table(control, history(entries, control.clock.now()), network))

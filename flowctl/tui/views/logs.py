@@ -113,6 +113,8 @@ class Logs(SearchableView):
         """The agents whose logs are missing."""
         self._is_cut = False
         """Whether earlier lines were not read."""
+        self._grep = ""
+        """The search, while only its matches are read."""
         self._piece = None
         """The batch of lines that was added last."""
         self._fresh = 0
@@ -133,8 +135,10 @@ class Logs(SearchableView):
         since = self.main_screen.now() - timedelta(seconds=seconds) if seconds else None
         about = self.location.about
         network = about.network if about else self.main_screen.network
-        tail = MergedLogs(Filter(names=self.names(), since=since, network=network, tags=self._tags))
-        return partial(poll_with_tags, tail)
+        which = Filter(
+            names=self.names(), since=since, grep=self._grep, network=network, tags=self._tags
+        )
+        return partial(poll_with_tags, MergedLogs(which))
 
     @property
     def streams(self) -> bool:
@@ -279,7 +283,17 @@ class Logs(SearchableView):
         return True
 
     def _change_filter(self, **changed: Any) -> None:
-        self.scroll.line_filter = replace(self.scroll.line_filter, **changed)
+        self.scroll.line_filter = line_filter = replace(self.scroll.line_filter, **changed)
+
+        # Without the other lines, the matches reach further back.
+        grep = ""
+        pattern = line_filter.pattern if line_filter.show is Show.ONLY else None
+        if pattern and (self._grep or self._lacks_earlier_lines):
+            grep = "(?i)" * bool(pattern.flags & re.IGNORECASE) + pattern.pattern
+        if grep != self._grep:
+            self._grep = grep
+            self.read_again()
+
         self.scroll.lay_out()
         self.main_screen.repaint_bars()
 

@@ -8,18 +8,18 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from flowctl.base.text.formatting import plural
 from flowctl.errors import NotFound
 from flowctl.model.addresses import QueueName, address_of, is_dead, network_of
 from flowctl.model.calls.messages import Message
+from flowctl.output.presenters.queues import message_table
 from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.listing import Board, Row, board, in_order
+from flowctl.output.render.basics.searches import RowFilter
 from flowctl.output.render.basics.tones import Tone
-from flowctl.output.render.calls.call_tables import messages
 from flowctl.services.calls import handled_failures
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
-from flowctl.services.queues import backlog, queues
+from flowctl.services.queues import queues
 from flowctl.tui.core.actions import Action, Effect, Group, change, command
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.confirmation import warning_lines
@@ -111,8 +111,6 @@ class Peeked:
 
     queue: QueueName
     board: Board
-    waits: int
-    """The number of messages in the queue; `board` has at most `ROWS` of them."""
 
 
 class Messages(ListView):
@@ -120,6 +118,7 @@ class Messages(ListView):
 
     empty_text = "no messages"
     kind = "message"
+    nouns = "messages"
     period = 0.0
 
     @staticmethod
@@ -143,7 +142,8 @@ class Messages(ListView):
         """Read the queue once: reading is expensive for the broker, so only `r` repeats it."""
         about = self.location.about
         assert about is not None
-        return lambda control: peek(control, about)
+        matching = self.row_search()
+        return lambda control: peek(control, about, matching)
 
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the messages."""
@@ -160,14 +160,9 @@ class Messages(ListView):
         peeked: Peeked | None = self.reading.value
         if peeked is None:
             return super().heading()
-        listed = len(peeked.board.rows)
-        spans = [Span(peeked.queue, Tone.STRONG)]
-        if not listed:
-            return [*spans, Span("  no messages", Tone.DIM)]
-        spans.append(Span(f"  {plural(peeked.waits, 'message')}", Tone.NOTE))
-        if peeked.waits > listed:
-            spans.append(Span(f", the oldest {listed} of them", Tone.DIM))
-        return [*spans, *self.selection_notes(), Span("  r refreshes", Tone.DIM)]
+        title, *notes = super().heading()
+        queue = Span(f"{peeked.queue}: ", Tone.STRONG)
+        return [queue, title, *notes, Span("  r refreshes", Tone.DIM)]
 
     def command(self) -> str:
         """Return the same as a command."""
@@ -175,15 +170,10 @@ class Messages(ListView):
         return line("flowctl", "queue", "peek", peeked.queue) if peeked else ""
 
 
-def peek(control: Control, about: Target) -> Peeked:
+def peek(control: Control, about: Target, matching: RowFilter | None) -> Peeked:
     """Return the messages of a queue, plug, socket or group of failures."""
     queue = _queue_of(control, about)
-    waiting = queues.peek(control, queue, limit=ROWS)
-    depth = backlog.depths(control, [queue]).get(queue)
-    table = in_order(messages(waiting, control.clock.now()), _FIRST)
-    return Peeked(
-        queue, board(table), max(len(waiting), depth.total - depth.unacked if depth else 0)
-    )
+    return Peeked(queue, board(in_order(message_table(control, queue, ROWS, matching), _FIRST)))
 
 
 def _queue_of(control: Control, about: Target) -> QueueName:

@@ -2,7 +2,7 @@
 
 The database applies `status=`, `waits=`, `task=`, `age<` and `age>` of the filter, beside the
 selectors. A single word selects the runs with this tag, or else of this task, if there are any.
-Other terms filter the rows that were read.
+Other terms are compared with the cells of the rows.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from typing import Any, NamedTuple
 
 from msgspec import structs
@@ -36,6 +37,7 @@ from flowctl.output.presenters import wording
 from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.lines import line as text_line
 from flowctl.output.render.basics.listing import Board, Row, board
+from flowctl.output.render.basics.searches import RowFilter, search_objects
 from flowctl.output.render.basics.table import Table
 from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.calls import run_lists
@@ -219,8 +221,7 @@ class _Reading(NamedTuple):
     names: Mapping[Address, str]
     at: datetime
     note: str
-    """Why runs may be missing."""
-    has_more: bool
+    """Why runs may be missing, beside the cuts of the board."""
     queued: str
     """The note about the queued runs that are not listed."""
 
@@ -244,8 +245,8 @@ def _run_filter(terms: Sequence[tuple[str, str]], calls: CallFilter, now: dateti
 
 def _find(
     control: Control, run_filter: RunFilter, search_word: str, tasks: Collection[str]
-) -> run_list.RunPage:
-    """Return the runs that have a word as their tag or task, or else all."""
+) -> tuple[run_list.RunPage, RunFilter]:
+    """Return the runs that have a word as their tag or task, or else all; and their filter."""
     narrower = (
         [structs.replace(run_filter.calls, tags=(*run_filter.calls.tags, search_word))]
         if search_word
@@ -257,8 +258,8 @@ def _find(
         narrowed = structs.replace(run_filter, calls=calls)
         with suppress(InvalidInput):  # several apps have such a task
             if (page := run_list.newest(control, narrowed, ROWS)).runs:
-                return page
-    return run_list.newest(control, run_filter, ROWS)
+                return page, narrowed
+    return run_list.newest(control, run_filter, ROWS), run_filter
 
 
 def _by_start(runs: Sequence[ListedRun]) -> list[ListedRun]:
@@ -287,17 +288,52 @@ def _searched_text(run: ListedRun, row: Row, search_word: str) -> str:
     return "\n".join([row.text.removeprefix(run.id[:12]), *tags, run.id if is_named else ""])
 
 
-def _board(runs: Sequence[ListedRun], table: Table, search_word: str) -> Board:
-    listed = board(table)
-    rows = [
-        replace(
-            row,
-            tones=_tones(run, row, listed),
-            text=_searched_text(run, row, search_word),
-        )
-        for row, run in zip(listed.rows, runs, strict=True)
-    ]
-    return replace(listed, rows=tuple(rows))
+class _RowSearch:
+    """Renders runs for the list, and for a search among more runs than it has."""
+
+    def __init__(self, network: str, width: int, search_word: str) -> None:
+        self._network = network
+        self._width = width
+        self._search_word = search_word
+        self._runs: Sequence[ListedRun] = ()
+
+    def select(
+        self,
+        control: Control,
+        page: run_list.RunPage,
+        run_filter: RunFilter,
+        matching: RowFilter | None,
+    ) -> tuple[list[ListedRun], Table]:
+        """Return the runs of a page, or the matches among all if it is full; and their table."""
+        runs = page.runs
+        cuts = tuple(cut for cut in page.cuts if cut.part)
+        searched = 0
+        if matching and page.has_more:
+            pages = run_list.pages(control, run_filter)
+            view = partial(self._table, control)
+            runs, matches = search_objects(pages, view, matching, range(ROWS))
+            cuts, searched = matches.cuts, matches.searched
+
+        runs = _by_start(runs)
+        return runs, structs.replace(self._table(control, runs), cuts=cuts, searched=searched)
+
+    def _table(self, control: Control, runs: Sequence[ListedRun]) -> Table:
+        self._runs = runs
+        table = run_lists.runs(runs, control.clock.now(), width=self._width)
+        return wording.table(control, table, self._network)
+
+    def board(self, table: Table) -> Board:
+        """Return the latest table with its tones, and with the texts that filters search."""
+        listed = board(table)
+        rows = [
+            replace(
+                row,
+                tones=_tones(run, row, listed),
+                text=_searched_text(run, row, self._search_word),
+            )
+            for row, run in zip(listed.rows, self._runs, strict=True)
+        ]
+        return replace(listed, rows=tuple(rows))
 
 
 class Runs(ListView):
@@ -387,28 +423,32 @@ class Runs(ListView):
         terms = self._database_terms()
         search_word = self._search_word()
         self._width = width = self.size.width or self.app.size.width
+        search = _RowSearch(base.network, width, search_word)
+        matching = self.row_search(search.board)
+        cell_terms = self.column_terms(split_selectors(self.grid.filter.text)[1]).strip()
+        if not (cell_terms or self.grid.faults):
+            matching = None  # the database applies all terms
 
         def read(control: Control) -> _Reading:
             now = control.clock.now()
             names = task_names.short_names(control, base.network)
             try:
                 run_filter = _run_filter(terms, selectors.applied(control, base), now)
-                page = _find(control, run_filter, search_word, names.values())
+                page, run_filter = _find(control, run_filter, search_word, names.values())
                 note = run_list.CUT if page.is_cut else ""
             except (InvalidInput, NotFound) as error:  # the user may still be typing
-                page = run_list.RunPage([], is_cut=False)
+                page, run_filter = run_list.RunPage([], is_cut=False), RunFilter()
                 note = f"{error.message}; {error.remedy}".removesuffix("; ")
-            runs = _by_start(page.runs)
-            table = run_lists.runs(runs, now, width=width)
+
+            runs, table = search.select(control, page, run_filter, matching)
             call_ids = [call_id for run in runs for call_id in run_lists.calls_with_inputs(run)]
             return _Reading(
-                _board(runs, wording.table(control, table, base.network), search_word),
+                search.board(table),
                 {run.id: run for run in runs},
                 run_list.inputs(control, call_ids),
                 names,
                 now,
                 note,
-                page.has_more,
                 page.queued,
             )
 
@@ -478,10 +518,6 @@ class Runs(ListView):
             for name in _PRESETS
         ]
         reading: _Reading | None = self.reading.value
-        if reading and reading.has_more:  # in the title, because the notes may be cut
-            newest = f"newest {ROWS} runs"
-            shown = len(self.grid.rows)
-            title = Span(newest if shown == ROWS else f"{shown} of the {newest}", Tone.STRONG)
         if reading and reading.note and reading.runs:
             notes.append(Span(f"  {reading.note}", Tone.DIM))
         return [title, *presets, *notes]
@@ -491,17 +527,15 @@ class Runs(ListView):
         reading: _Reading | None = self.reading.value
         if reading and not reading.runs and (note := reading.note or reading.queued):
             return note
-        if reading and reading.has_more and self.grid.filter.text and not self.grid.filter.note:
-            return f"none of the newest {ROWS} runs matches; a tag, task= and status= search all"
-        if self._database_terms() and not self.grid.board.rows:
+        if self._database_terms() and not (self.grid.board.rows or self.grid.board.cuts):
             return f"no run matches {self.grid.filter.text}; `Esc` clears the filter"
         return super().empty_reason()
 
     def unlisted(self) -> str:
         """Return which runs may match beyond those that were read."""
         reading: _Reading | None = self.reading.value
-        if reading and reading.has_more:
-            return f"runs beyond the newest {ROWS}; status= or age> in the filter lists them"
+        if reading and self.grid.board.cuts:
+            return f"{super().unlisted()}; status= or age> in the filter lists them"
         return (reading.note or reading.queued) if reading else ""
 
     def paint_frame(self) -> None:

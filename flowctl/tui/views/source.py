@@ -22,7 +22,7 @@ from flowctl.output.render.networks import commits
 from flowctl.output.render.networks.changes import with_tone
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
-from flowctl.services.sources.git_history import GitHistory
+from flowctl.services.sources.git_history import MOST, GitHistory
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.browser import Browser
 from flowctl.tui.core.confirmation import sentence
@@ -126,6 +126,8 @@ class SourceView(Browser):
         table = commits.commit_table([*self._commits.values()], source, value.running, now)
         self.grid.set_board(board(table), stale=stale)
         self.tiles[0].title = [Span(f"commits of {value.processor.address}")]
+        if len(self._commits) >= MOST:
+            self.tiles[0].title = [Span(f"the newest {MOST} commits of {value.processor.address}")]
         self.tiles[2].note = [Span(printable(source.module), Tone.DIM)]
         self.draw()
 

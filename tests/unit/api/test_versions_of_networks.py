@@ -19,7 +19,7 @@ def get(control: Control, name: str) -> dict[str, Any]:
     """Return the document at `/v1/versions/NAME`."""
     place = {"kind": "versions", "name": name}
     request = Request({"type": "http", "path_params": place, "query_string": b"", "headers": []})
-    return ReadHandlers(ClientSession(control.settings))._read_one(request, control)
+    return ReadHandlers(ClientSession(control.settings))._read_one(request, control).document
 
 
 def test_versions_of_a_network_are_listed(control: Control) -> None:

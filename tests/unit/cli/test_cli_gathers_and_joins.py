@@ -13,12 +13,13 @@ from flowctl.model.calls.call_queries import RunCount
 from flowctl.model.calls.messages import OMITTED, Failure
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import Match
+from flowctl.model.cuts import Bounded
 from flowctl.model.ids import RunId
 from flowctl.model.local_run import Trial
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords
 from flowctl.output.render.calls import paths
-from flowctl.output.render.calls.found_runs import found_runs
+from flowctl.output.render.calls.found_runs import found_table
 from flowctl.services.control import Control, open_control
 from flowctl.services.runs import found_runs as search
 from tests.support.command import Command
@@ -167,7 +168,7 @@ def test_found_run_is_partial_beside_its_failure(control: Control) -> None:
     record(control, "failed", CallStatus.FAILED, Failure(type="KeyError", message="pot"))
     found = search.describe(control, match)
     assert (found.status, found.partial) == (RunStatus.FAILED, True)
-    assert f"partial at p.total: {REASON}" in " ".join(found_runs([found], 1, NOON).rows[0])
+    assert f"partial at p.total: {REASON}" in " ".join(found_table(Bounded([found]), NOON).rows[0])
 
 
 def test_summaries_and_graphs_show_a_partial_run(control: Control) -> None:

@@ -60,6 +60,7 @@ from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent, Lease, Worker
 from flowctl.model.cluster.hosts import Host
 from flowctl.model.cluster.servers import Member
+from flowctl.model.cuts import ALL
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.schedule import Catchup, Overlap
 from flowctl.model.networks.webhooks import REFUSED
@@ -355,7 +356,12 @@ def refused_deliveries(control: Control, network: str) -> list[Finding]:
     """Return a finding for each recent reason for which a webhook refused deliveries."""
     now = control.clock.now()
     events = control.store.events.list(
-        "socket", network=network, action=REFUSED, since=now - _RECENT_REFUSAL, newest=True
+        "socket",
+        network=network,
+        action=REFUSED,
+        since=now - _RECENT_REFUSAL,
+        limit=ALL,
+        newest=True,
     )
 
     return distinct(

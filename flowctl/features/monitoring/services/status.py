@@ -9,12 +9,13 @@ from msgspec import Struct
 from flowctl.base.text.formatting import harmless
 from flowctl.errors import Denied
 from flowctl.features.monitoring.services import checks, servers
-from flowctl.model.calls.call_queries import MOST_COUNTED, CallFilter
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.waits import Wait
 from flowctl.model.cluster.backups import BackupRecord, last_good
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent, Lease
 from flowctl.model.cluster.servers import Member
+from flowctl.model.cuts import MOST_COUNTED
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import count_backlog

@@ -16,9 +16,10 @@ from flowctl.features.monitoring.rules import stalls
 from flowctl.features.monitoring.services import checks, queue_rates
 from flowctl.features.monitoring.services.checks import Observation
 from flowctl.model.addresses import QueueName, address_of, dead_queue, has_socket, is_dead
-from flowctl.model.calls.call_queries import MOST_COUNTED, CallFilter
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import BLOCKED_LOOP, LONG_CALL
+from flowctl.model.cuts import MOST_COUNTED
 from flowctl.model.networks.embedding import copies_of
 from flowctl.model.networks.flow import Processor, Socket
 from flowctl.model.states import CallStatus, DeploymentStatus

@@ -253,9 +253,9 @@ class OverviewView(Dashboard):
             problems.title += [Span(" /"), Span(self._searched, Tone.MATCH)]
         key = self.key_of("look.open") if summary.findings else ""
         problems.note = [Span(key, Tone.KEY), Span(" shows the cause", Tone.DIM)] if key else []
-        self.tile("runs").title = [Span("open and failed runs")]
-        if self._runs.is_known and (cuts := self._runs.value[1]):
-            self.tile("runs").title += [Span(f", only {cuts[0].part}", Tone.DIM)]
+        cuts = self._runs.value[1] if self._runs.is_known else ()
+        parts = (Span(f", only {cut.part}", Tone.DIM) for cut in cuts)
+        self.tile("runs").title = [Span("open and failed runs"), *parts]
         all_runs = self.key_of("view.runs")
         self.tile("runs").note = [Span(all_runs, Tone.KEY), Span(" all runs", Tone.DIM)]
         self.tile("networks").title = [Span(plural(len(summary.flows), _network_word(summary)))]

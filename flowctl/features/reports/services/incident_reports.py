@@ -212,7 +212,11 @@ class _Report:
 
     def _write_logs(self, *, only_here: bool) -> None:
         log_filter = Filter(since=self._request.since)
-        log_lines = list(Tail(log_filter, _MOST_LINES).poll(self._control).lines)
+        here = Tail(log_filter, _MOST_LINES).poll(self._control)
+        if here.is_cut:
+            self._missing.append("earlier log lines of this host: only the newest are read")
+
+        log_lines = list(here.lines)
         if not only_here:
             with self._part("logs of other hosts"):
                 log_lines += self._other_logs(log_filter)
@@ -234,6 +238,8 @@ class _Report:
             hosts.end()
         if silent:
             self._missing.append(f"logs of {first_of(silent)}: no response")
+        if hosts.cuts or len(log_lines) > _MOST_LINES:
+            self._missing.append("earlier log lines of other hosts: only the newest are read")
         return log_lines[-_MOST_LINES:]
 
     def _write_networks(self, at: datetime) -> None:

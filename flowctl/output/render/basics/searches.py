@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from typing import TypeVar
 
 from msgspec.structs import replace
 
 from flowctl.model.cuts import Cut, End, at_limit
-from flowctl.output.render.basics.table import Table, joined, rows_at
+from flowctl.output.render.basics.table import Table, joined, rows_at, tables
+
+T = TypeVar("T")
 
 MOST_SEARCHED = 5_000
 """Rows after which a search reads no further page; each is rendered, to compare its cells."""
@@ -39,6 +42,30 @@ def search(
 
     table = rows_at(joined(matches), range(skipped, min(found, skipped + rows)))
     return replace(table, cuts=(*table.cuts, *cuts), searched=searched)
+
+
+def search_objects(
+    pages: Iterable[Sequence[T]],
+    view: Callable[[Sequence[T]], Table],
+    matching: RowFilter,
+    wanted: range,
+    end: End = "newest",
+) -> tuple[list[T], Table]:
+    """Return the `wanted` ones of the matching objects, and their table; each object is a row."""
+    matches: list[T] = []
+    page: list[T] = []
+
+    def remember(objects: Sequence[T]) -> Table:
+        page[:] = objects
+        return view(objects)
+
+    def keep(table: Table) -> Sequence[int]:
+        indexes = matching(table)
+        matches.extend(page[index] for index in indexes)
+        return indexes
+
+    table = search(tables(pages, remember), keep, len(wanted), end, wanted.start)
+    return matches[wanted.start : wanted.stop], table
 
 
 def reverse(table: Table) -> Table:

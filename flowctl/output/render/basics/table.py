@@ -17,8 +17,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from flowctl.base.text.formatting import NOTHING, count, one_line, plain, plural
-from flowctl.model.calls.call_queries import MOST_COUNTED
-from flowctl.model.cuts import Bounded, Cut
+from flowctl.model.cuts import MOST_COUNTED, Bounded, Cut
 from flowctl.model.synonyms import OLDER, by_stored_name, with_current
 
 T = TypeVar("T")
@@ -63,10 +62,6 @@ class Table(Struct, frozen=True):
     """Why rows may be missing."""
     searched: int = 0
     """The number of rows that were read, if these are the matches of a search among them."""
-
-    def titled(self, title: str) -> str:
-        """Return its title in a sheet, with what is missing."""
-        return "; ".join([title, *(cut.note for cut in self.cuts)])
 
 
 class Sheet(Struct, frozen=True):

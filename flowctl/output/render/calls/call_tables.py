@@ -29,7 +29,7 @@ from flowctl.model.calls.calls import Call, Result, count_caught, own_failures
 from flowctl.model.calls.canvas import BOUND, FAILURE
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import RESULT_PLUG, Message
-from flowctl.model.calls.tags import Tag, tags_text
+from flowctl.model.calls.tags import Tag, cuts_of_tags, run_tags_text
 from flowctl.model.calls.values import HIDDEN, JSON, Value
 from flowctl.model.states import ACTIVE
 from flowctl.model.summaries import CallRecords, RunRow
@@ -358,10 +358,9 @@ def record_document(records: CallRecords) -> dict[str, Any]:
     return document
 
 
-def tags_property(tags: Sequence[Tag], *, may_be_cut: bool = False) -> tuple[tuple[str, str], ...]:
+def tags_property(tags: Sequence[Tag]) -> tuple[tuple[str, str], ...]:
     """Return the tags of a run as a property of a sheet, if it has any."""
-    note = f" (the first {len(tags)})" if may_be_cut else ""
-    return (("tags", tags_text(tags) + note),) if tags else ()
+    return (("tags", run_tags_text(tags)),) if tags else ()
 
 
 def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet:
@@ -405,11 +404,12 @@ def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet
         tables=tuple(
             (title, table)
             for title, table in (
-                ("Events", events(records.events, now)),
-                ("Next calls", calls(records.sent, now)),
+                ("Events", replace(events(records.events, now), cuts=records.event_cuts)),
+                ("Next calls", replace(calls(records.sent, now), cuts=records.sent_cuts)),
                 ("Replayed as", calls(records.again, now)),
             )
             if table.rows
         ),
         texts=tuple(texts),
+        cuts=cuts_of_tags([records.tags]),
     )

@@ -12,8 +12,9 @@ from flowctl.model.calls.call_events import reported_progress
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.run_nodes import CallDetails
-from flowctl.model.calls.tags import tags_text
+from flowctl.model.calls.tags import run_tags_text
 from flowctl.model.calls.values import Value
+from flowctl.model.cuts import titled
 from flowctl.model.networks.words import OF_RECIPES, Words
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.model.summaries import CallRecords
@@ -62,12 +63,12 @@ def _page_lines(page: CallRecords, words: Words) -> Iterator[Line]:
 
     yield from section("Times")
     yield from _time_lines(call, page.sent)
-    yield from _call_details(call, tags_text(page.tags), words)
-    yield from _related_calls("Next calls", page.sent)
+    yield from _call_details(call, run_tags_text(page.tags), words)
+    yield from _related_calls(titled("Next calls", page.sent_cuts), page.sent)
     yield from _related_calls("Replayed as", page.again)
 
     if page.events:
-        yield from section("Events")
+        yield from section(titled("Events", page.event_cuts))
         yield from (
             line(
                 "  ", (clock_time(event.at), Tone.DIM), f"  {event.action}  ", printable(event.note)

@@ -9,7 +9,7 @@ from textwrap import dedent
 from flowctl.base.text.formatting import printable
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.error_locations import location_of
-from flowctl.model.calls.tags import tags_text
+from flowctl.model.calls.tags import run_tags_text
 from flowctl.model.summaries import FailedCall
 from flowctl.output.render.basics.boxes import centered
 from flowctl.output.render.basics.highlighting import highlight
@@ -87,5 +87,5 @@ def input_lines(failed: FailedCall, width: int, height: int) -> list[Line]:
 
     lines = [line(row) for row in rows]
     if failed.tags:
-        lines.append(line(("tags ", Tone.DIM), printable(tags_text(failed.tags))))
+        lines.append(line(("tags ", Tone.DIM), printable(run_tags_text(failed.tags))))
     return [piece for whole in lines for piece in wrap_words(whole, width)]

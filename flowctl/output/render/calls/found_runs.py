@@ -12,7 +12,7 @@ from datetime import datetime
 from flowctl.base.text.formatting import NOTHING, age, one_line, printable
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.calls.tags import FoundRun, RunLocation, tags_text
-from flowctl.model.cuts import Bounded, bounded
+from flowctl.model.cuts import Bounded
 from flowctl.output.render.basics.table import Field, Table, attributes, bounded_table, build
 
 _PLACES = 3
@@ -45,11 +45,6 @@ _FIELDS = (
     Field("calls", right=True, wide=True),
     Field("partial", wide=True),
 )
-
-
-def found_runs(runs: Sequence[FoundRun], rows: int, now: datetime) -> Table:
-    """Return the table of the first `rows` runs."""
-    return found_table(bounded(lambda _count: runs, rows), now)
 
 
 def found_table(runs: Bounded[FoundRun], now: datetime) -> Table:

@@ -21,7 +21,7 @@ from flowctl.model.addresses import Address, address_of, has_socket
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.run_queries import OPEN, RunWait
 from flowctl.model.calls.runs import RunStatus, replayed_text
-from flowctl.model.calls.tags import Tag, tags_text
+from flowctl.model.calls.tags import Tag, run_tags_text, tags_text
 from flowctl.model.calls.values import Value
 from flowctl.model.calls.wait_reasons import WaitKind
 from flowctl.model.listed_runs import ListedRun
@@ -227,7 +227,7 @@ def summary_lines(
         (f"run {run.id[:12]}  ", Tone.TITLE),
         (str(run.status), tone_of("status", run.status)),
         (f"  {calls} {took}" if run.seconds is not None else "", Tone.DIM),
-        f"  {printable(tags_text(run.tags))}",
+        f"  {printable(run_tags_text(run.tags))}",
     )
 
     lines = [title]

@@ -10,7 +10,7 @@ from flowctl.model.addresses import address_prefix
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.runs import RunState
 from flowctl.model.calls.separate_runs import NO_SEPARATE_RUNS, SeparateRuns
-from flowctl.model.calls.tags import Tag, tags_text
+from flowctl.model.calls.tags import Tag, run_tags_text
 from flowctl.output.render.basics.message_bodies import describe
 from flowctl.output.render.basics.rails import ASCII, WIDE, Branch, walk
 from flowctl.output.render.basics.table import Document, builtin
@@ -70,7 +70,7 @@ def trace_text(
     failed = f", {row.failed:,} failed" if row.failed else ""
     caught = f", {row.caught:,} caught" if row.caught else ""
     partial = ", partial" if row.partial else ""
-    head = f"run {row.id}  {printable(tags_text(tags))}".rstrip()
+    head = f"run {row.id}  {printable(run_tags_text(tags))}".rstrip()
     totals = f"{plural(row.calls, 'call')}{failed}{caught}{partial}{took}"
     started = [separate_runs_text(separate)] if separate.count else []
     return "\n".join([head, *lines, totals, *started]) + "\n"

@@ -19,7 +19,7 @@ from flowctl.model.calls.run_folding import FoldedRow, Folding, Unfolding
 from flowctl.model.calls.run_nodes import NodeKind, RunNode, RunRecords, TracedRun
 from flowctl.model.calls.run_periods import Period, Share, deciding_path, shares
 from flowctl.model.calls.runs import RunStatus
-from flowctl.model.calls.tags import tags_text
+from flowctl.model.calls.tags import run_tags_text
 from flowctl.model.calls.wait_reasons import Activity
 from flowctl.output.render.basics.boxes import fit
 from flowctl.output.render.basics.lines import (
@@ -352,7 +352,7 @@ def call_below(run: TracedRun, width: int) -> list[Line]:
 def run_totals(run: TracedRun) -> list[Span]:
     """Return the tags and the numbers of a run, each after two spaces."""
     state = run.state
-    spans = [Span(f"  {printable(tags_text(run.tags))}", Tone.NAME)] if run.tags else []
+    spans = [Span(f"  {printable(run_tags_text(run.tags))}", Tone.NAME)] if run.tags else []
     spans.append(Span(f"  {plural(run.calls, 'call')}"))
     numbers = (
         (state.failed, "failed", Tone.BAD),

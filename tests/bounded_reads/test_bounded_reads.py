@@ -1,0 +1,260 @@
+"""No list poses as complete: it shows each item or says that it does not, and a search finds the rest.
+
+The lists are derived from the command tree, the cockpit's registry, the routes and the public classes.
+"""
+
+from __future__ import annotations
+
+import inspect
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from fnmatch import fnmatchcase
+from typing import Any
+
+import pytest
+from starlette.testclient import TestClient
+
+from flowctl import App, client
+from flowctl.api.access import Limits
+from flowctl.api.application import application
+from flowctl.cli.app import COMMANDS
+from flowctl.client.session import ClientSession
+from flowctl.model.cluster.access import Role
+from flowctl.output.render.basics import searches
+from flowctl.output.render.basics.kinds import KINDS, plural_of
+from flowctl.portable.tasks.app import Task
+from flowctl.portable.tasks.approvals import Approval
+from flowctl.portable.tasks.schedules import Schedules
+from flowctl.services.access import tokens
+from flowctl.services.calls.known_access import KnownAccess
+from flowctl.tui.app import CockpitOptions
+from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.textview import TextView
+from flowctl.tui.core.view_history import ViewLocation
+from flowctl.tui.views import VIEW_TABS
+from tests.bounded_reads import lists, sources
+from tests.bounded_reads.lists import Listed, Shown
+from tests.bounded_reads.sources import MARKS
+from tests.support import screen as screens
+from tests.support.advice import command_named, run_command
+from tests.support.screen import Home, Screen
+
+pytestmark = pytest.mark.slow
+
+_CUT = re.compile(
+    r"(newest|oldest|first|only the|than these) \d|only the newest|Page 1 of|\d of [\d,]+ run-time"
+    r"|\d more calls"
+)
+"""The ways to say that items are missing."""
+_COMMANDS = {
+    **lists.COMMANDS,
+    **{f"ls {kind}": [listed] for kind, listed in lists.KINDS.items()},
+    **{f"show {kind}": listed for kind, listed in lists.DETAILS.items()},
+}
+_ROUTES = [
+    *(listed for of_route in lists.ROUTES.values() for listed in of_route),
+    *(Listed(one.source, f"/v1/{plural_of(kind)}", "") for kind, one in lists.KINDS.items()),
+]
+
+
+@pytest.fixture(scope="module")
+def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Home]:
+    folder = tmp_path_factory.mktemp("crowded")
+    with pytest.MonkeyPatch.context() as patch, screens.home(folder) as made:
+        patch.setenv("FLOWCTL_HOME", str(folder))
+        sources.fill(made)
+        yield made
+
+
+def _cases(declared: Mapping[str, Iterable[Any]]) -> list[Any]:
+    return [
+        pytest.param(name, one, id=f"{name}-{one.source}")
+        for name, of_name in declared.items()
+        for one in of_name
+    ]
+
+
+def _outside(source: str, text: str, notes: str) -> str:
+    """Return the last mark of a source if a list has all, and else the farthest one that it lacks."""
+    marks = MARKS[source]
+    if not (missing := [mark for mark in marks if mark not in text]):
+        return marks[-1]
+
+    assert _CUT.search(notes), f"{len(missing)} of {len(marks)} {source} are missing: {notes[:600]}"
+    return missing[0] if missing[0] == marks[0] else missing[-1]
+
+
+# Everything is declared
+
+
+def _leaves(name: str, command: Any) -> Iterator[str]:
+    if name in ("ls", "show"):
+        yield from (f"{name} {kind}" for kind in KINDS)
+    elif not hasattr(command, "commands"):
+        yield name
+    for word, inner in getattr(command, "commands", {}).items():
+        yield from _leaves(f"{name} {word}", inner)
+
+
+def _commands() -> set[str]:
+    return {leaf for name in COMMANDS for leaf in _leaves(name, command_named(name))}
+
+
+def _routes() -> set[str]:
+    routes = application(ClientSession(screens.load({})), Limits(), KnownAccess())[0].routes
+    return {route.path for route in routes if "GET" in route.methods}
+
+
+def _methods() -> set[str]:
+    """Return the public methods that return a list."""
+    public = [getattr(client, name) for name in client.__all__]
+    return {
+        f"{kind.__name__}.{name}"
+        for kind in (*filter(inspect.isclass, public), App, Task, Approval, Schedules)
+        for name, method in inspect.getmembers(kind, inspect.isfunction)
+        if not name.startswith("_") and "list[" in method.__annotations__.get("return", "")
+    }
+
+
+@pytest.mark.parametrize(
+    ("derive", "declared", "others"),
+    [
+        (_commands, _COMMANDS, lists.OTHER_COMMANDS),
+        (lambda: {tab.name for tab in VIEW_TABS}, lists.TABS, lists.OTHER_TABS),
+        (_routes, lists.ROUTES, lists.OTHER_ROUTES),
+        (_methods, lists.METHODS, lists.OTHER_METHODS),
+    ],
+    ids=["commands", "tabs", "routes", "methods"],
+)
+def test_each_is_declared_once(
+    derive: Any, declared: Iterable[str], others: dict[str, str]
+) -> None:
+    present = derive()
+    patterns = [*declared, *(name.strip() for text in others.values() for name in text.split(","))]
+
+    undeclared = [name for name in present if sum(fnmatchcase(name, p) for p in patterns) != 1]
+    assert not undeclared, f"declare these once in lists.py: {sorted(undeclared)}"
+    assert [p for p in patterns if not any(fnmatchcase(name, p) for name in present)] == []
+
+
+# Shell
+
+
+def _run(home: Home, *parts: str) -> str:
+    code, output = run_command(home.control, " ".join(parts).split())
+    assert code == 0, output
+    return output
+
+
+@pytest.mark.parametrize(("name", "listed"), _cases(_COMMANDS))
+def test_a_command(home: Home, name: str, listed: Listed) -> None:
+    output = _run(home, name, listed.arguments)
+    outside = _outside(listed.source, output, output)
+
+    if listed.search:
+        assert outside in _run(home, name, listed.arguments, listed.search, outside)
+
+
+@pytest.mark.parametrize(("name", "listed"), _cases(_COMMANDS))
+def test_a_command_for_programs(home: Home, name: str, listed: Listed) -> None:
+    output = _run(home, name, listed.arguments, "-o json")
+    is_in_document = any(mark in output for mark in MARKS[listed.source])
+
+    if is_in_document or not name.startswith("show"):  # some tables of a sheet are only for people
+        _outside(listed.source, output, output)
+
+
+@pytest.mark.parametrize(
+    ("name", "listed"),
+    [case for case in _cases(_COMMANDS) if case.values[1].search == lists.FILTER],
+)
+def test_a_search_that_ends_early_says_so(
+    home: Home, name: str, listed: Listed, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(searches, "MOST_SEARCHED", 1)
+    marks = MARKS[listed.source]
+
+    for mark in (marks[0], marks[-1]):
+        output = _run(home, name, listed.arguments, lists.FILTER, mark)
+        assert mark in output or "were searched" in output
+
+
+# Cockpit
+
+
+def _content(screen: Screen) -> str:
+    """Return all that a view has, also beyond the edges of the screen."""
+    view = screen.main_screen.view
+    if isinstance(view, ListView):
+        return "\n".join(" ".join(row.cells) for row in view.grid.rows)
+    if isinstance(view, TextView):
+        return "\n".join(line.text for line in view.lines(view.reading.value))
+    return "\n".join(line.text for line in view.scroll.book.lines)
+
+
+@pytest.mark.parametrize(("name", "shown"), _cases(lists.TABS))
+def test_a_tab(home: Home, name: str, shown: Shown) -> None:
+    async def play(screen: Screen) -> None:
+        screen.main_screen.navigation.go(ViewLocation(name, shown.about))
+        await screen.ready()
+        content = _content(screen)
+        outside = _outside(shown.source, content, screen.heading if shown.is_searched else content)
+
+        if shown.is_searched:
+            await screen.type(f"/{outside}")
+            await screen.press("enter", *(["&"] if name == "logs" else []))
+            await screen.until(lambda: outside in _content(screen), f"{outside} is found")
+
+    home.play(play, size=(80, 24), wishes=CockpitOptions(command="rollouts"))
+
+
+# HTTP and Python
+
+
+@pytest.fixture(scope="module")
+def api(home: Home) -> TestClient:
+    _, secret = tokens.add(home.control.for_user("cli"), "web", Role.OPERATOR)
+    server = application(ClientSession(home.settings, home.control), Limits(), KnownAccess())[0]
+    return TestClient(server, headers={"Authorization": f"Bearer {secret}"})
+
+
+@pytest.mark.parametrize("listed", _ROUTES, ids=lambda listed: listed.arguments)
+def test_a_route(api: TestClient, listed: Listed) -> None:
+    response = api.get(listed.arguments)
+    assert response.status_code == 200, response.text
+    outside = _outside(listed.source, response.text, response.headers.get("Flowctl-Warning", ""))
+
+    if listed.search:
+        assert outside in api.get(listed.arguments + listed.search + outside).text
+
+
+@pytest.mark.parametrize(("kind", "listed"), _cases(lists.DETAILS))
+def test_the_route_of_one_object(api: TestClient, kind: str, listed: Listed) -> None:
+    name, _, network = listed.arguments.rpartition("/")[::-1]
+    response = api.get(f"/v1/{plural_of(kind)}/{name}?network={network}")
+    assert response.status_code == 200, response.text
+
+    if any(mark in response.text for mark in MARKS[listed.source]):
+        _outside(listed.source, response.text, response.headers.get("Flowctl-Warning", ""))
+
+
+@pytest.mark.parametrize("name", lists.METHODS)
+def test_a_method(home: Home, name: str, caplog: pytest.LogCaptureFixture) -> None:
+    source, read = lists.METHODS[name]
+    with client.Flow() as flow:
+        _outside(source, repr(read(flow)), caplog.text)
+
+
+def test_the_lists_of_an_app(caplog: pytest.LogCaptureFixture) -> None:
+    app = App("office")
+    review = app.approval("review", int)
+    with client.LocalFlow() as flow:
+        flow.load(app)
+        for number in range(3):
+            review.s(number).send()
+
+        for read in (app.list_runs, review.pending):
+            caplog.clear()
+            assert (len(read(limit=3)), caplog.text) == (3, "")
+            assert len(read(limit=2)) == 2
+            assert "a higher `limit` returns more" in caplog.text
