@@ -111,6 +111,7 @@ def unrecorded(control: Control, which: Choice) -> list[Call]:
     """
     if which.names or which.filter.version:
         return []
+
     which = _with_full_name(control, which)
     network = scope(control, which.filter.network)
     by_queue = {
@@ -120,6 +121,7 @@ def unrecorded(control: Control, which: Choice) -> list[Call]:
     }
     since = which.filter.since
     until = which.filter.until
+
     failed = []
     for dead, depth in backlog.due_depths(control, by_queue).items():
         letters = queues.all_messages(control, dead) if depth.ready else []
@@ -130,6 +132,7 @@ def unrecorded(control: Control, which: Choice) -> list[Call]:
             for letter in letters
             if letter.id not in recorded
         ]
+
     if which.filter.tags and failed:
         runs = set(tags.runs(control, which.filter.tags, tags.ALL))
         failed = [call for call in failed if call.run_id in runs]

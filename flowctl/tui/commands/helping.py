@@ -50,10 +50,11 @@ def help_lines(
 ) -> list[Line]:
     """Return the keys of a view by section; disabled actions are dimmed, with the reason."""
 
-    def rank(action: Action) -> tuple[int, str, int]:
+    def rank(action: Action) -> tuple[int, str, bool, int]:
         group = str(action.group)
         position = _position(action.id.removeprefix("view.")) if group == Group.VIEWS else 0
-        return (_ORDER.index(group) if group in _ORDER else len(_ORDER), group, position)
+        section = _ORDER.index(group) if group in _ORDER else len(_ORDER)
+        return section, group, action.id == "menu", position
 
     keymap = keymap.among(actions)
     words = view.main_screen.words
@@ -216,6 +217,7 @@ def object_options(screen: PartScreen, text: str) -> list[Option]:
 def _actions(screen: PartScreen, actions: Sequence[Action]) -> list[Option]:
     target = screen.view.target()
     keymap = screen.cockpit.keymap.among(screen.active())
+
     options: list[Option] = []
     for action in actions:
         if action.group is Group.VIEWS and action.id != "menu":
@@ -225,6 +227,7 @@ def _actions(screen: PartScreen, actions: Sequence[Action]) -> list[Option]:
             continue
         if action.when is not None and (target is None or not action.when(target)):
             continue
+
         key = keymap.key_label(action) if keymap.of(action) else ""
         command = action.effect.command(target, "N") if action.effect and target else ""
         shown = line(
@@ -250,7 +253,8 @@ def view_options(screen: PartScreen, text: str) -> dict[str, Option]:
         action = cockpit.registry.get(f"view.{tab.name}")
         key = keymap.key_label(action) if action else ""
         name = view_name(tab.name, screen.words)
-        together = [view_name(t.name, screen.words) for t in listed if t.view == tab.view]
+        offered = (t for t in listed if t.view == tab.view and t.is_offered(screen.words))
+        together = [view_name(other.name, screen.words) for other in offered]
         names_tabs = len(together) > 1 and not text
         description = " · ".join(together) if names_tabs else worded(tab.summary, screen.words)
 

@@ -432,6 +432,7 @@ class Runs(ListView):
         def read(control: Control) -> _Reading:
             now = control.clock.now()
             names = task_names.short_names(control, base.network)
+
             try:
                 run_filter = _run_filter(terms, selectors.applied(control, base), now)
                 page, run_filter = _find(control, run_filter, search_word, names.values())
