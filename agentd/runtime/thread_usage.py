@@ -14,13 +14,15 @@ from collections.abc import Callable
 from typing import Any
 
 from . import system
-from .call_usage import READ_INTERVAL, Tally
+from .call_usage import LONG_WORK, READ_INTERVAL, Tally
 from .process import faults_of_thread
 from .running_call import current
 from .wire import Wire
 
 _RUNNING_INTERVAL = 0.3
 """Seconds between two readings of the threads whose calls have not ended."""
+_LONG_SHARED = 0.01
+"""Like `LONG_WORK`; a short call also waits for the other threads."""
 
 
 class _ThreadMeter:
@@ -51,7 +53,7 @@ class _ThreadMeter:
             except OSError:
                 return False
 
-            if seconds - self._seconds >= READ_INTERVAL:
+            if seconds - self._seconds >= LONG_WORK:
                 self._add(seconds, faults_of_thread(self._thread))
         return True
 
@@ -93,10 +95,11 @@ class ThreadMeters:
         if socket != meter.socket:
             meter.read(socket)
 
-    def end(self) -> None:
+    def end(self, started: float) -> None:
         """Count the work of the present thread that has ended, unless that can wait."""
         meter = getattr(self._own, "meter", None)
-        if meter and time.perf_counter() - meter.read_at >= READ_INTERVAL:
+        now = time.perf_counter()
+        if meter and (now - started >= _LONG_SHARED or now - meter.read_at >= READ_INTERVAL):
             meter.read(meter.socket)
 
     def measured(self, function: Callable[..., Any]) -> Callable[..., Any]:
@@ -107,10 +110,11 @@ class ThreadMeters:
 
         def run(*args: Any, **kwargs: Any) -> Any:
             self.begin(call.socket)
+            started = time.perf_counter()
             try:
                 return function(*args, **kwargs)
             finally:
-                self.end()
+                self.end(started)
 
         return run
 

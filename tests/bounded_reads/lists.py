@@ -165,8 +165,7 @@ TABS = {
 OTHER_TABS = {
     "draws one network or run, and counts what it folds": "graph, past, path, trace, tree, users",
     "shows charts": "monitor, stats",
-    "has panels, whose bounds test_tui_dashboard.py tests": "overview",
-    "lists commits, whose bound test_tui_source.py tests": "source",
+    "has a test of its own": "overview, source",
     "reads a whole file, folder or table of settings": "library, clusters, rollouts, output",
 }
 

@@ -83,6 +83,8 @@ MARKS = {
 """The marks of each source, in the order in which its items are written."""
 PARENT = call_id("parent")
 """A call with `children` and `reports`, whose run has the `tags` and the `held` calls."""
+RARE_PLUG = "store.do-parse.do"
+"""Only the oldest of the `failures` came through it."""
 _CODE = {"code": "def do(x): return x\ndef both(left, right): return left"}
 _SHOP = {
     "parse": {"source": _CODE, "sockets": {"do": "do"}},
@@ -235,7 +237,8 @@ def _failures(home: Home) -> None:
         commits.append(
             stores.finished_commit(
                 id_, run_id=id_, socket="parse.do", status=CallStatus.FAILED, failure=failure,
-                result=None, output=MARKS["printed"][0] * is_oldest, **_at(at),
+                result=None, plug=RARE_PLUG * is_oldest,
+                output=MARKS["printed"][0] * is_oldest, **_at(at),
             )
         )  # fmt: skip
         store.tags.add([(id_, "batch", "a", "", "shop", "parse.do", id_)], at)

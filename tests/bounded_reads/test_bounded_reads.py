@@ -26,9 +26,12 @@ from flowctl.portable.tasks.app import Task
 from flowctl.portable.tasks.approvals import Approval
 from flowctl.portable.tasks.schedules import Schedules
 from flowctl.services.access import tokens
+from flowctl.services.calls import activity
 from flowctl.services.calls.known_access import KnownAccess
+from flowctl.services.logs import logs
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.targets import Target
 from flowctl.tui.core.textview import TextView
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.views import VIEW_TABS
@@ -37,6 +40,7 @@ from tests.bounded_reads.lists import Listed, Shown
 from tests.bounded_reads.sources import MARKS
 from tests.support import screen as screens
 from tests.support.advice import command_named, run_command
+from tests.support.repositories import Repository
 from tests.support.screen import Home, Screen
 
 pytestmark = pytest.mark.slow
@@ -206,6 +210,47 @@ def test_a_tab(home: Home, name: str, shown: Shown) -> None:
             await screen.until(lambda: outside in _content(screen), f"{outside} is found")
 
     home.play(play, size=(80, 24), wishes=CockpitOptions(command="rollouts"))
+
+
+def test_the_filter_of_the_overview_says_what_it_has_not_searched(home: Home) -> None:
+    async def play(screen: Screen) -> None:
+        await screen.type("/nonesuch")
+        outlines = screen.main_screen.view.outlines
+        for name in ("networks", "hosts"):
+            (item,) = outlines[name].links
+            assert "more are neither listed nor searched" in item.line.text
+
+    home.play(play, size=(150, 44))
+
+
+def test_the_commits_of_a_source(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for module in ("services.sources.git_history", "tui.views.source"):
+        monkeypatch.setattr(f"flowctl.{module}.MOST", 2)
+    repository = Repository(tmp_path / "repository")
+    for number in range(3):
+        repository.commit(tax=f"def do(x): return {number}")
+    tax = {"source": {"git": repository.url, "module": "tax"}, "sockets": {"do": "do"}}
+
+    async def play(screen: Screen) -> None:
+        screen.main_screen.navigation.go(ViewLocation("source", Target("processor", "tax", "shop")))
+        await screen.until_shows("the newest 2 commits")
+
+    with screens.home(tmp_path / "home") as small:
+        small.apply({"network": "shop", "processors": {"tax": tax}})
+        small.play(play)
+
+
+def test_the_latest_calls_of_a_plug_are_selected_before_the_cut(home: Home) -> None:
+    subject = activity.Subject("shop", ("parse",), "parse.do", sources.RARE_PLUG)
+    (call,) = activity.latest(home.control, subject).calls
+    assert call.id.startswith(MARKS["failures"][0])
+
+
+def test_logs_say_which_recorded_output_they_lack(
+    home: Home, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(logs, "MOST_CALLS", 100)
+    assert "only the newest 100 calls were searched" in _run(home, "logs --grep printed")
 
 
 # HTTP and Python

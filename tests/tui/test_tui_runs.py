@@ -55,10 +55,10 @@ def test_runs_are_approved_and_retried_from_their_lists(ran: Home) -> None:
             lambda: [row.name for row in screen.main_screen.view.grid.rows] == [FAILED], "b1"
         )
         await screen.press("escape")
-        await screen.until_shows("─ 3 runs ─")
+        await screen.until_shows("[3 runs]")
         await screen.press("tab")
-        await screen.until_shows("─ 2 runs ─")
-        await screen.type("*A")
+        await screen.until_shows("[2 runs]")
+        await screen.type("*O")
         await screen.until_shows("approve 2 runs in shop")
         # The user has not seen this one.
         ran.control.store.traffic.approvals.arrive([approvals.request(LATER, run_id=FIRST)])
@@ -107,8 +107,8 @@ def test_a_refusal_among_several_runs_stays_on_the_screen(ran: Home) -> None:
         await screen.type("$")
         await screen.until_shows("3 runs")
         await screen.press("tab")
-        await screen.until_shows("─ 2 runs ─")
-        await screen.type("*A")
+        await screen.until_shows("[2 runs]")
+        await screen.type("*O")
         await screen.until_shows("approve 2 runs in shop")
         decide(ran.control, screen.main_screen.view.grid.rows[0].name, Verdict.REJECTED)
         await screen.press("y")
@@ -154,7 +154,7 @@ def test_filters_reach_runs_beyond_the_newest(ran: Home, monkeypatch: pytest.Mon
 def test_an_error_shows_its_input_and_leads_to_its_run(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type("!")
-        await screen.until_shows('{"item": "mug"}')
+        await screen.until_shows('"item": "mug"')
         assert "batch=b1" in screen.text
         await screen.press("t")
         await screen.until(lambda: screen.main_screen.view.view_name == "trace", "the run")
@@ -181,7 +181,7 @@ def test_a_change_of_all_rows_names_what_it_misses_and_shows_its_progress(
         screen.main_screen.command_line.run("runs /waits=approval")
         await screen.until_shows("newest 2 runs")
         await screen.type("/!approval")
-        await screen.until_shows("none of the newest 2 runs matches")
+        await screen.until_shows("the filter hides 3 runs")
         await screen.press("ctrl+w", "enter")
         assert screen.main_screen.view.grid.filter.text == "waits=approval"
         await screen.type("*K")
@@ -219,7 +219,7 @@ def test_a_word_finds_the_runs_of_its_task_beyond_the_newest(
 ) -> None:
     monkeypatch.setattr(run_list, "ROWS", 1)
     for task in ("parse.do", "review.order"):
-        page = run_list._find(ran.control, RunFilter(), task, [task])
+        page, _ = run_list._find(ran.control, RunFilter(), task, [task])
         assert [run.socket for run in page.runs] == [task]
 
 
@@ -231,7 +231,7 @@ def test_a_change_leaves_only_its_failures_marked(ran: Home) -> None:
 
         await screen.type("$")
         await screen.until_shows("3 runs")
-        await screen.type("*A")
+        await screen.type("*O")
         await screen.until_shows("approve 2 runs in shop")
         assert len(marked()) == 3
         decide(ran.control, SECOND, Verdict.REJECTED)

@@ -160,9 +160,9 @@ class Messages(ListView):
         peeked: Peeked | None = self.reading.value
         if peeked is None:
             return super().heading()
-        title, *notes = super().heading()
-        queue = Span(f"{peeked.queue}: ", Tone.STRONG)
-        return [queue, title, *notes, Span("  r refreshes", Tone.DIM)]
+        count, *notes = super().heading()
+        spans = [Span(peeked.queue, Tone.STRONG), Span(f"  {count.text}", Tone.NOTE)]
+        return [*spans, *notes, Span("  r refreshes", Tone.DIM)]
 
     def command(self) -> str:
         """Return the same as a command."""

@@ -52,6 +52,8 @@ class Item:
     document: Mapping[str, object] = field(default_factory=dict, compare=False)
     processor: str = ""
     """The processor whose card shows the cause of a problem."""
+    is_cut: bool = False
+    """Whether it says that objects are missing; no filter hides it."""
     key: str = ""
     """Its identity, which keeps the cursor on it.
 
@@ -76,7 +78,7 @@ def matching(items: Iterable[Item], text: str) -> list[Item]:
     for item in items:
         about = f"{item.kind} {address_of(item.network, item.name)} {item.view}"
         counts[about] += 1
-        if not text or (item.leads and text.lower() in item.line.text.lower()):
+        if not text or item.is_cut or (item.leads and text.lower() in item.line.text.lower()):
             keyed.append(replace(item, key=f"{about} {counts[about]}"))
     return keyed
 
@@ -185,7 +187,7 @@ def networks(overview: Overview, width: int) -> list[Item]:
 def _others(count: int, view: str) -> list[Item]:
     """Return the last line of a panel, which opens the view of all, if it has too many objects."""
     text = f"{count - MOST:,} more are neither listed nor searched here"
-    return [Item(line((text, Tone.NOTE)), view=view)] if count > MOST else []
+    return [Item(line((text, Tone.NOTE)), view=view, is_cut=True)] if count > MOST else []
 
 
 def queues(overview: Overview, width: int) -> list[Item]:
