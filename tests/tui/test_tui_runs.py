@@ -181,7 +181,7 @@ def test_a_change_of_all_rows_names_what_it_misses_and_shows_its_progress(
         screen.main_screen.command_line.run("runs /waits=approval")
         await screen.until_shows("newest 2 runs")
         await screen.type("/!approval")
-        await screen.until_shows("the filter hides 3 runs")
+        await screen.until_shows("no run matches waits=approval !approval")
         await screen.press("ctrl+w", "enter")
         assert screen.main_screen.view.grid.filter.text == "waits=approval"
         await screen.type("*K")
