@@ -181,7 +181,7 @@ def test_a_change_of_all_rows_names_what_it_misses_and_shows_its_progress(
         screen.main_screen.command_line.run("runs /waits=approval")
         await screen.until_shows("newest 2 runs")
         await screen.type("/!approval")
-        await screen.until_shows("none of the newest 2 runs matches")
+        await screen.until_shows("no run matches waits=approval !approval")
         await screen.press("ctrl+w", "enter")
         assert screen.main_screen.view.grid.filter.text == "waits=approval"
         await screen.type("*K")
@@ -219,7 +219,7 @@ def test_a_word_finds_the_runs_of_its_task_beyond_the_newest(
 ) -> None:
     monkeypatch.setattr(run_list, "ROWS", 1)
     for task in ("parse.do", "review.order"):
-        page = run_list._find(ran.control, RunFilter(), task, [task])
+        page, _ = run_list._find(ran.control, RunFilter(), task, [task])
         assert [run.socket for run in page.runs] == [task]
 
 
