@@ -197,7 +197,9 @@ def _messages(home: Home) -> None:
     queues.ensure(home.control, [queue])
     home.control.broker.publish(
         [
-            stores.outgoing(call_id(mark), queue, body=json.dumps(mark).encode())
+            stores.outgoing(
+                call_id(mark), queue, run_id=call_id(mark), body=json.dumps(mark).encode()
+            )
             for mark in MARKS["messages"]
         ]
     )

@@ -20,6 +20,8 @@ from flowctl.api.access import Limits
 from flowctl.api.application import application
 from flowctl.cli.app import COMMANDS
 from flowctl.client.session import ClientSession
+from flowctl.model.calls.run_queries import RunFilter
+from flowctl.model.calls.runs import RunStatus
 from flowctl.model.cluster.access import Role
 from flowctl.output.render.basics import searches
 from flowctl.output.render.basics.kinds import KINDS, plural_of
@@ -30,6 +32,7 @@ from flowctl.services.access import tokens
 from flowctl.services.calls import activity
 from flowctl.services.calls.known_access import KnownAccess
 from flowctl.services.logs import logs
+from flowctl.services.runs import run_list
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target
@@ -252,6 +255,16 @@ def test_logs_say_which_recorded_output_they_lack(
 ) -> None:
     monkeypatch.setattr(logs, "MOST_CALLS", 100)
     assert "only the newest 100 calls were searched" in _run(home, "logs --grep printed")
+
+
+def test_lazy_pages_of_runs_reach_the_end_of_a_long_queue(home: Home) -> None:
+    def ids(pages: Iterable[list[Any]]) -> list[str]:
+        return sorted(run.id for page in pages for run in page)
+
+    queued = RunFilter(statuses=(RunStatus.QUEUED,))
+    whole = ids(run_list.pages(home.control, queued))
+    assert len(whole) >= len(MARKS["messages"])
+    assert ids(run_list.lazy_pages(home.control, queued, 10)) == whole
 
 
 # HTTP and Python

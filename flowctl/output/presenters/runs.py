@@ -14,7 +14,7 @@ from flowctl.model.ids import RunId
 from flowctl.model.listed_runs import ListedRun
 from flowctl.output.presenters.records import describe_run
 from flowctl.output.presenters.selection import Page, Selection
-from flowctl.output.render.basics.searches import RowFilter, search
+from flowctl.output.render.basics.searches import MOST_SEARCHED, RowFilter, search
 from flowctl.output.render.basics.table import Sheet, Table, tables
 from flowctl.output.render.calls import run_lists
 from flowctl.services.control import Control
@@ -55,12 +55,17 @@ def _cuts_of_tags(runs: Sequence[ListedRun]) -> tuple[Cut, ...]:
 
 
 def _search_runs(control: Control, selection: Selection, matching: RowFilter) -> Table:
-    return search(_all_runs(control, selection), matching, selection.rows)
+    pages = run_list.lazy_pages(control, run_filter(selection), MOST_SEARCHED + 1)
+    return search(_tables(control, selection, pages), matching, selection.rows)
 
 
 def _all_runs(control: Control, selection: Selection) -> Iterator[Table]:
-    pages = run_list.pages(control, run_filter(selection))
+    return _tables(control, selection, run_list.pages(control, run_filter(selection)))
 
+
+def _tables(
+    control: Control, selection: Selection, pages: Iterator[list[ListedRun]]
+) -> Iterator[Table]:
     def view(runs: Sequence[ListedRun]) -> Table:
         table = run_lists.runs(runs, control.clock.now(), with_cells=selection.needs_cells)
         return replace(table, cuts=_cuts_of_tags(runs))

@@ -98,6 +98,21 @@ def pages(control: Control, run_filter: RunFilter) -> Iterator[list[ListedRun]]:
     return (_with_details(control, page) for page in _Search(control, run_filter, 0).pages())
 
 
+def lazy_pages(control: Control, run_filter: RunFilter, likely: int) -> Iterator[list[ListedRun]]:
+    """Yield the same, but read long queues to their ends only after about `likely` runs."""
+    # These selectors apply after the messages are read, and no note counts what they miss.
+    is_narrow = run_filter.calls.tags or run_filter.calls.until
+    search = _Search(control, run_filter, 0, most_messages=0 if is_narrow else likely)
+    seen: set[str] = set()
+    for page in search.pages():
+        seen.update(run.id for run in page)
+        yield _with_details(control, page)
+
+    if search.queued.describe(seen):
+        for page in pages(control, run_filter):
+            yield [run for run in page if run.id not in seen]
+
+
 def inputs(control: Control, call_ids: Sequence[str]) -> dict[str, Value | None]:
     """Return the beginnings of the inputs of calls; none if payloads are hidden."""
     with suppress(StateDenied):
@@ -141,11 +156,14 @@ def _with_full_names(control: Control, calls: CallFilter) -> CallFilter:
 class _Search:
     """One pass over the candidates of a filter, for `rows` runs; 0 is for all."""
 
-    def __init__(self, control: Control, run_filter: RunFilter, rows: int) -> None:
+    def __init__(
+        self, control: Control, run_filter: RunFilter, rows: int, most_messages: int = 0
+    ) -> None:
         self._control = control
         self._run_filter = run_filter
         self._call_filter = _with_full_names(control, run_filter.calls)
         self._rows = rows
+        self._most_messages = most_messages
         self._max_candidates = max(SEARCHED_RUNS, rows) if rows else _NO_LIMIT
         self._batch_size = min(max(rows, 50), call_pages.ROWS) if rows else call_pages.ROWS
         self._waits = run_waits.WaitReader(control)
@@ -192,9 +210,8 @@ class _Search:
 
     def _queued_rows(self) -> Iterator[RunRow]:
         needs_old_runs = not self._rows or self._call_filter.until
-        self.queued.read(
-            self._max_candidates if needs_old_runs else max(SEARCHED_MESSAGES, self._rows)
-        )
+        messages = self._max_candidates if needs_old_runs else max(SEARCHED_MESSAGES, self._rows)
+        self.queued.read(self._most_messages or messages)
         named = self.queued.named
         oldest_first = sorted(named, key=lambda run_id: (named[run_id].since or _LONG_AGO, run_id))
         return self._rows_of(oldest_first[::-1])

@@ -37,7 +37,7 @@ from flowctl.output.presenters import wording
 from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.lines import line as text_line
 from flowctl.output.render.basics.listing import Board, Row, board
-from flowctl.output.render.basics.searches import RowFilter, search_objects
+from flowctl.output.render.basics.searches import MOST_SEARCHED, RowFilter, search_objects
 from flowctl.output.render.basics.table import Table
 from flowctl.output.render.basics.tones import Tone
 from flowctl.output.render.calls import run_lists
@@ -309,7 +309,7 @@ class _RowSearch:
         cuts = tuple(cut for cut in page.cuts if cut.part)
         searched = 0
         if matching and page.has_more:
-            pages = run_list.pages(control, run_filter)
+            pages = run_list.lazy_pages(control, run_filter, MOST_SEARCHED + 1)
             view = partial(self._table, control)
             runs, matches = search_objects(pages, view, matching, range(ROWS))
             cuts, searched = matches.cuts, matches.searched
