@@ -15,6 +15,8 @@ RANDOM_PART = 16
 """The position from which IDs are random, so that sorting by the rest draws a sample."""
 MOST_TAGS = 10
 _IN_SUMMARY = 3
+_NOTABLE = 0.01
+"""The share of the calls above which a summary names a tag."""
 
 
 class WaitingCall(NamedTuple):
@@ -77,7 +79,7 @@ class BacklogTags(Struct, frozen=True, kw_only=True):
         shares = ", ".join(
             f"{one_line(str(tag))} {percent(tag.calls, self.waiting)}"
             for tag in self.tags[:_IN_SUMMARY]
-            if tag.calls > 1
+            if tag.calls > max(1, self.waiting * _NOTABLE)
         )
         notes = "; ".join(self.notes())
         return f"{shares} ({notes})" if shares and notes else shares

@@ -58,6 +58,7 @@ class Stand(executor_harness.Stand):
 
     code = CODE
     memory = 256 * MIB
+    clock_type = SystemClock
 
     def run(self, what: str, size: int) -> CallEnd:
         """Run a call as the core of a worker does, and return its outcome."""
@@ -74,8 +75,7 @@ class Stand(executor_harness.Stand):
 
 
 @pytest.fixture
-def stand(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Stand]:
-    monkeypatch.setattr(executor_harness, "Still", SystemClock)
+def stand(tmp_path: Path) -> Iterator[Stand]:
     made = Stand(tmp_path)
     yield made
     made.crew.close()
