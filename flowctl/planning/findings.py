@@ -27,7 +27,6 @@ from flowctl.model.addresses import (
     socket_of,
     split_queue,
 )
-from flowctl.model.calls.call_queries import MOST_COUNTED
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.failing_tasks import TaskFailures
 from flowctl.model.calls.joining import IncompleteJoins
@@ -35,6 +34,7 @@ from flowctl.model.cluster.alerts import Alert
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Worker
 from flowctl.model.cluster.hosts import Host
+from flowctl.model.cuts import MOST_COUNTED
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import AgentStatus, Desired, WorkerStatus
 from flowctl.planning import extension_findings, written_copies
@@ -354,13 +354,15 @@ def incomplete_joins(joins: IncompleteJoins, now: datetime, runs: str, noun: str
     )
 
 
-def failed_runs(last: Call, count: int, remedy: str) -> Finding:
+def failed_runs(last: Call, count: int, remedy: str, *, is_cut: bool = False) -> Finding:
     """Return the finding about `count` runs that have failed without a dead letter.
 
-    `last` is the newest of their failures, to which `remedy` applies.
+    `last` is the newest of their failures, to which `remedy` applies. With `is_cut`, older
+    failures were not counted.
     """
     place = address_of(last.network, last.socket)
-    text = f"{plural(count, 'run')} failed without a dead letter, the last at {place}"
+    runs = f"at least {plural(count, 'run')}" if is_cut else plural(count, "run")
+    text = f"{runs} failed without a dead letter, the last at {place}"
     return Finding(
         "failed runs",
         Severity.WARNING,

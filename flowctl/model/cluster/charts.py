@@ -9,6 +9,8 @@ from math import ceil, log
 
 from msgspec import Struct
 
+from flowctl.model.networks.releases import ReleaseMark
+
 Values = tuple[float | None, ...]
 """Values in equal time steps; None is a missing measurement."""
 
@@ -17,7 +19,8 @@ CHARTS: dict[str, tuple[str, ...]] = {
     **dict.fromkeys(("cluster", "network"), ("calls", *_OF_QUEUE[1:], "concurrency")),
     "processor": (*_OF_QUEUE, "concurrency", "versions"),
     "version": ("calls", "duration", "bytes"),
-    **dict.fromkeys(("socket", "plug", "queue"), _OF_QUEUE),
+    "socket": (*_OF_QUEUE[:3], "cpu", "memory", "bytes"),
+    **dict.fromkeys(("plug", "queue"), _OF_QUEUE),
     "agent": ("usage", "load"),
     "worker": ("cpu", "memory", "executors"),
 }
@@ -58,14 +61,6 @@ class Series(Struct, frozen=True):
     def last(self) -> float | None:
         """The latest known value."""
         return next((value for value in reversed(self.values) if value is not None), None)
-
-
-class ReleaseMark(Struct, frozen=True):
-    """The moment at which a network got a new version."""
-
-    at: datetime
-    network: str
-    version: int
 
 
 class Chart(Struct, frozen=True, kw_only=True):
