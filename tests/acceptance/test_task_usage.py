@@ -57,9 +57,9 @@ processors:
 """
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="module", params=["embedded", "servers"])
 def cluster(request: pytest.FixtureRequest) -> Cluster:
-    made = start_cluster(request, slots=8)
+    made = start_cluster(request, request.param, slots=8)
     made.flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
     return made
 
