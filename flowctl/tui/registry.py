@@ -39,52 +39,38 @@ _split = Binder(SplitView, Group.GLOBAL)
 _view = Binder(View, Group.GLOBAL)
 
 EVERYWHERE = (
-    _commands("prompt.command", ":", "enter a command", lambda part: part.do_prompt()),
-    _commands(
-        "prompt.palette", "; ctrl+p", "search all actions and views", lambda part: part.do_palette()
-    ),
-    _commands(
-        "actions", "", "list the actions of the selected object", lambda part: part.do_actions()
-    ),
+    _commands("prompt.command", ":", "enter a command", CommandLine.do_prompt),
+    _commands("prompt.palette", "; ctrl+p", "search all actions and views", CommandLine.do_palette),
+    _commands("actions", "", "list the actions of the selected object", CommandLine.do_actions),
     Action(
         "prompt.filter",
         ("/",),
         "filter the list or search the text",
         Group.FILTER,
-        handler=on(Navigation, lambda part: part.do_search()),
+        handler=on(Navigation, Navigation.do_search),
     ),
-    _navigation("help", "? f1", "show the keys of this view", lambda part: part.do_help()),
-    _navigation(
-        "back", "escape", "cancel or clear; otherwise go back", lambda part: part.do_escape()
-    ),
-    _navigation(
-        "quit", "q", "leave the view; in the first view, quit", lambda part: part.do_quit()
-    ),
+    _navigation("help", "? f1", "show the keys of this view", Navigation.do_help),
+    _navigation("back", "escape", "cancel or clear; otherwise go back", Navigation.do_escape),
+    _navigation("quit", "q", "leave the view; in the first view, quit", Navigation.do_quit),
     _navigation("view.back", "[", "previous view in the history", lambda part: part.do_history(-1)),
     _navigation("view.forward", "]", "next view in the history", lambda part: part.do_history(1)),
-    _navigation("view.last", "`", "switch between the last two views", lambda part: part.do_last()),
-    _commands("context", "@", "choose the cluster and the network", lambda part: part.do_context()),
+    _navigation("view.last", "`", "switch between the last two views", Navigation.do_last),
+    _commands("context", "@", "choose the cluster and the network", CommandLine.do_context),
     _navigation(
-        "copy.command",
-        "Y",
-        "copy the equivalent flowctl command",
-        lambda part: part.do_copy_command(),
+        "copy.command", "Y", "copy the equivalent flowctl command", Navigation.do_copy_command
     ),
-    _commands("export", "", "export the view to a file", lambda part: part.do_export()),
+    _commands("export", "", "export the view to a file", CommandLine.do_export),
     Action(
         "full",
         ("f",),
         "full screen: hide the bars",
         Group.GLOBAL,
-        handler=on(MainScreen, lambda screen: screen.do_full()),
+        handler=on(MainScreen, MainScreen.do_full),
     ),
     _split(
-        "beside",
-        "|",
-        "split view: details, logs or charts of the selection",
-        lambda split: split.do_beside(),
+        "beside", "|", "split view: details, logs or charts of the selection", SplitView.do_beside
     ),
-    _split("beside.close", "\\", "close the split view", lambda split: split.do_close_beside()),
+    _split("beside.close", "\\", "close the split view", SplitView.do_close_beside),
     _split(
         "beside.down", ".", "scroll the split view down", lambda split: split.do_scroll_beside(0.5)
     ),
@@ -93,17 +79,14 @@ EVERYWHERE = (
     ),
     _view("refresh", "r ctrl+r", "refresh now", lambda view: view.do_refresh()),
     _navigation(
-        "messages",
-        "H",
-        "past messages with their times and commands",
-        lambda part: part.do_messages(),
+        "messages", "H", "past messages with their times and commands", Navigation.do_messages
     ),
     Action(
         "menu",
         ("0",),
         "menu: views, recipes, dead letters, themes, help",
         Group.VIEWS,
-        handler=on(CommandLine, lambda part: part.do_menu()),
+        handler=on(CommandLine, CommandLine.do_menu),
     ),
     _view("undo", "z", "undo the last change", lambda view: view.do_undo()),
     _view("redo", "Z", "redo the last undone change", lambda view: view.do_redo()),
@@ -174,7 +157,7 @@ OBJECTS = (
         Group.LOOK,
         "object",
         KINDS,
-        handler=on(CodeEditor, lambda editor: editor.do_edit()),
+        handler=on(CodeEditor, CodeEditor.do_edit),
     ),
     look("source", "", "source: commits and tags of its git repository", frozenset({"processor"})),
     Action(
@@ -183,7 +166,7 @@ OBJECTS = (
         "copy the name",
         Group.LOOK,
         "pick",
-        handler=on(Navigation, lambda part: part.do_copy_name()),
+        handler=on(Navigation, Navigation.do_copy_name),
     ),
 )
 
@@ -217,7 +200,7 @@ DRAFTING = (
         Group.CHANGE,
         "graph",
         _ANY,
-        handler=on(AddMenu, lambda menu: menu.do_add_processor()),
+        handler=on(AddMenu, AddMenu.do_add_processor),
     ),
     Action(
         "draft.connect",
@@ -226,7 +209,7 @@ DRAFTING = (
         Group.CHANGE,
         "graph",
         _CARDS,
-        handler=on(PlugMenu, lambda menu: menu.do_connect()),
+        handler=on(PlugMenu, PlugMenu.do_connect),
     ),
     Action(
         "library.save",
@@ -235,7 +218,7 @@ DRAFTING = (
         Group.GRAPH,
         "graph",
         _PROCESSOR,
-        handler=on(LibrarySaving, lambda saving: saving.do_save_to_library()),
+        handler=on(LibrarySaving, LibrarySaving.do_save_to_library),
     ),
     Action(
         "draft.begin",
@@ -243,7 +226,7 @@ DRAFTING = (
         "begin a draft; in one, list its changes",
         Group.GRAPH,
         "graph",
-        handler=on(NetworkEditor, lambda editor: editor.do_draft()),
+        handler=on(NetworkEditor, NetworkEditor.do_draft),
     ),
     Action(
         "graph.try",
@@ -252,7 +235,7 @@ DRAFTING = (
         Group.GRAPH,
         "graph",
         _CARDS,
-        handler=on(TrialRunner, lambda runner: runner.do_try()),
+        handler=on(TrialRunner, TrialRunner.do_try),
     ),
     Action(
         "socket.send",
@@ -261,17 +244,15 @@ DRAFTING = (
         Group.GRAPH,
         "graph",
         _CARDS,
-        handler=on(MessageSender, lambda sender: sender.do_send()),
+        handler=on(MessageSender, MessageSender.do_send),
     ),
     _draft(
         "draft.apply",
         "enter",
         "apply the draft as one change; shows the changes first",
-        lambda editor: editor.do_apply_draft(),
+        NetworkEditor.do_apply_draft,
     ),
-    _draft(
-        "draft.back", "u", "undo the last edit of the draft", lambda editor: editor.do_step_back()
-    ),
+    _draft("draft.back", "u", "undo the last edit of the draft", NetworkEditor.do_step_back),
     Action(
         "draft.code",
         ("e",),
@@ -279,9 +260,9 @@ DRAFTING = (
         Group.GRAPH,
         "draft",
         _CARDS,
-        handler=on(CodeEditor, lambda editor: editor.do_edit_drafted()),
+        handler=on(CodeEditor, CodeEditor.do_edit_drafted),
     ),
-    _draft("draft.save", "W", "save the draft as a recipe", lambda editor: editor.do_save_draft()),
+    _draft("draft.save", "W", "save the draft as a recipe", NetworkEditor.do_save_draft),
     Action(
         "draft.settings",
         ("S",),
@@ -289,7 +270,7 @@ DRAFTING = (
         Group.CHANGE,
         "draft",
         _ANY,
-        handler=on(SettingsEditor, lambda editor: editor.do_settings()),
+        handler=on(SettingsEditor, SettingsEditor.do_settings),
     ),
     _edit(
         "draft.more",
@@ -309,7 +290,7 @@ DRAFTING = (
         "draft.rename",
         "M",
         "move a processor, or a socket that the draft adds, to a new name",
-        lambda editor: editor.do_rename(),
+        NetworkEditor.do_rename,
         _CARDS,
     ),
     Action(
@@ -328,9 +309,9 @@ DRAFTING = (
         Group.CHANGE,
         "draft",
         _ANY,
-        handler=on(DraftCopies, lambda copies: copies.do_copy_drafted()),
+        handler=on(DraftCopies, DraftCopies.do_copy_drafted),
     ),
-    _edit("draft.delete", "D", "delete in the draft", lambda editor: editor.do_delete_drafted()),
+    _edit("draft.delete", "D", "delete in the draft", NetworkEditor.do_delete_drafted),
 )
 """Nothing changes in the network before the draft is applied."""
 
@@ -341,7 +322,7 @@ CHOOSING = (
         "add the entry to a draft of the network",
         Group.LOOK,
         "library",
-        handler=on(AddMenu, lambda menu: menu.do_insert()),
+        handler=on(AddMenu, AddMenu.do_insert),
     ),
     Action(
         "source.run",
@@ -349,7 +330,7 @@ CHOOSING = (
         "run this commit; shows the changes first",
         Group.LOOK,
         "source",
-        handler=on(CodeEditor, lambda editor: editor.do_run_commit()),
+        handler=on(CodeEditor, CodeEditor.do_run_commit),
     ),
 )
 

@@ -116,7 +116,7 @@ class Handler:
 def on(receiver: type[T], call: Callable[[T], object]) -> Handler:
     """Return a handler whose function is type-checked against its receiver.
 
-    Pass a lambda, not `View.do_enter`, which would skip the methods of subclasses.
+    If the receiver has subclasses, pass a lambda: `View.do_enter` would skip their methods.
     """
     return Handler(receiver, call)
 

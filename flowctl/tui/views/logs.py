@@ -56,37 +56,15 @@ class Logs(SearchableView):
         bind = Binder(Logs, Group.LOGS, "logs")
 
         return (
-            bind("logs.run", "enter", "open the run of a line", lambda view: view.do_run()),
-            bind("logs.follow", "s", "follow new lines, or pause", lambda view: view.do_follow()),
-            bind(
-                "logs.level",
-                "v",
-                "minimum level: all, info, warning, error",
-                lambda view: view.do_level(),
-            ),
-            bind(
-                "logs.stamps",
-                "t",
-                "timestamps: time, date and time, none",
-                lambda view: view.do_stamps(),
-            ),
-            bind("logs.since", "'", "choose the start time", lambda view: view.do_since()),
-            bind(
-                "logs.mark", "m", "draw a line after the newest entry", lambda view: view.do_rule()
-            ),
-            bind("logs.json", "J", "format JSON", lambda view: view.do_pretty()),
-            bind(
-                "logs.clear",
-                "E",
-                "clear the screen; the logs are kept",
-                lambda view: view.do_empty(),
-            ),
-            bind(
-                "logs.previous",
-                "p",
-                "go to the previous start of a worker",
-                lambda view: view.do_previous(),
-            ),
+            bind("logs.run", "enter", "open the run of a line", Logs.do_run),
+            bind("logs.follow", "s", "follow new lines, or pause", Logs.do_follow),
+            bind("logs.level", "v", "minimum level: all, info, warning, error", Logs.do_level),
+            bind("logs.stamps", "t", "timestamps: time, date and time, none", Logs.do_stamps),
+            bind("logs.since", "'", "choose the start time", Logs.do_since),
+            bind("logs.mark", "m", "draw a line after the newest entry", Logs.do_rule),
+            bind("logs.json", "J", "format JSON", Logs.do_pretty),
+            bind("logs.clear", "E", "clear the screen; the logs are kept", Logs.do_empty),
+            bind("logs.previous", "p", "go to the previous start of a worker", Logs.do_previous),
             Action(
                 "look.previous",
                 ("p",),
@@ -94,7 +72,7 @@ class Logs(SearchableView):
                 Group.LOOK,
                 "object",
                 frozenset({"worker", "processor", "deployment"}),
-                handler=on(Navigation, lambda navigation: navigation.do_former()),
+                handler=on(Navigation, Navigation.do_former),
             ),
         )
 

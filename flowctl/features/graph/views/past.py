@@ -52,7 +52,7 @@ class Past(GraphView):
         return (
             bind("past.earlier", "<", "one minute earlier", lambda view: view.do_shift(-STEP)),
             bind("past.later", ">", "one minute later", lambda view: view.do_shift(STEP)),
-            bind("past.time", "T", "another time", lambda view: view.do_time()),
+            bind("past.time", "T", "another time", Past.do_time),
         )
 
     def __init__(self, location: ViewLocation) -> None:

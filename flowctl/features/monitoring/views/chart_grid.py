@@ -183,6 +183,6 @@ ACTIONS = (
         "time range: 15m, 1h, 6h, 24h",
         Group.LOOK,
         "grid",
-        handler=on(ChartGrid, lambda view: view.do_span()),
+        handler=on(ChartGrid, ChartGrid.do_span),
     ),
 )

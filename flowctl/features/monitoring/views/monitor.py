@@ -88,7 +88,7 @@ class Monitor(chart_grid.ChartGrid):
                 Group.CHANGE,
                 "grid",
                 frozenset(CHARTS),
-                handler=on(Monitor, lambda view: view.do_pin()),
+                handler=on(Monitor, Monitor.do_pin),
             ),
             Action(
                 "monitor.open",
@@ -104,20 +104,15 @@ class Monitor(chart_grid.ChartGrid):
                 f"chart of each processor: {', '.join(_OF_PROCESSORS)}",
                 Group.LOOK,
                 "monitor",
-                handler=on(Monitor, lambda view: view.do_metric()),
+                handler=on(Monitor, Monitor.do_metric),
             ),
             move("page.next", ">", "next page of charts", lambda view: view.do_next_page(1)),
             move(
                 "page.previous", "<", "previous page of charts", lambda view: view.do_next_page(-1)
             ),
-            edit("page.unpin", "D", "delete the chart from the page", lambda view: view.do_unpin()),
-            edit(
-                "page.rename",
-                "M",
-                "move the page to a new name: rename",
-                lambda view: view.do_rename_page(),
-            ),
-            edit("page.delete", "", "delete the page", lambda view: view.do_delete_page()),
+            edit("page.unpin", "D", "delete the chart from the page", Monitor.do_unpin),
+            edit("page.rename", "M", "move the page to a new name: rename", Monitor.do_rename_page),
+            edit("page.delete", "", "delete the page", Monitor.do_delete_page),
         )
 
     def __init__(self, location: ViewLocation) -> None:
