@@ -105,7 +105,8 @@ def test_keys_on_a_task_show_its_failure_and_scale_its_processor(home: Home) -> 
 
 
 @pytest.mark.slow
-def test_table_of_tasks_shows_all_figures_and_leads_to_the_failure(home: Home) -> None:
+@pytest.mark.parametrize("width", [80, 110])
+def test_table_of_tasks_shows_all_figures_and_leads_to_the_failure(home: Home, width: int) -> None:
     sample_applications.saas(home.control)
 
     async def play(shown: Screen) -> None:
@@ -114,12 +115,16 @@ def test_table_of_tasks_shows_all_figures_and_leads_to_the_failure(home: Home) -
         await shown.press("3")
         await shown.until_shows("P95")
         titles, first, *_ = (row.split() for row in shown.content())
-        assert {"TASK", "RATE", "FAIL", "P50", "P95", "WAIT", "AGE", "TIME"} <= set(titles)
-        assert {HEAVY.removeprefix("tasks."), "240", "45s"} <= set(first)
+        assert {"TASK", "RATE", "FAIL", "P50", "P95", "WAIT", "CPU", "MEM"} <= set(titles)
+        assert {HEAVY.removeprefix("tasks."), "240"} <= set(first)
+        if width > 80:
+            assert {"AGE", "TIME"} <= set(titles)
+            assert "45s" in first
+
         await shown.press("down", "m")
         await shown.until_shows("KeyError")
 
-    home.play(play, size=(80, 24))
+    home.play(play, size=(width, 24))
 
 
 @pytest.mark.slow
