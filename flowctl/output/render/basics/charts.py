@@ -195,7 +195,7 @@ def tiled(
     charts = [c for c in charts if any(any(series.values) for series in c.series)] or charts[:1]
     if len(charts) > 1 and height < 2 * (LEAST_HEIGHT + 1):
         charts = [*map(essential, charts)]
-        if sum(len(chart.series) for chart in charts) > height:
+        if sum(len(chart.series) for chart in charts) >= height:
             charts = [replace(chart, series=chart.series[:1]) for chart in charts]
     elif len(charts) > max(2, height // _GOOD_HEIGHT) and width >= _TWO_COLUMNS:
         left, right = (
