@@ -18,6 +18,7 @@ from flowctl.cli.frame.output import (
     emit,
     is_whole,
     print_message,
+    report_cuts,
     show_lines,
     show_names,
     show_table,
@@ -28,6 +29,7 @@ from flowctl.cli.frame.output_filters import row_filter
 from flowctl.cli.frame.parameters import Since
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import Unavailable
+from flowctl.model.addresses import split_name
 from flowctl.model.calls.call_events import Mark, parse_mark
 from flowctl.model.calls.calls import Event
 from flowctl.model.networks.words import OF_RECIPES
@@ -82,7 +84,9 @@ def events(
         if follow:
             _listen(session, control, EventFilter(kind=kind, name=name), since, limit=limit)
             return
-        which = service.EventQuery(kind=kind, object=name, since=moment(since, control.clock.now()))
+        network, own_name = split_name(name)
+        begin = moment(since, control.clock.now())
+        which = service.EventQuery(kind=kind, object=own_name, network=network, since=begin)
 
         def check() -> None:
             object_names.refuse_unknown(control)
@@ -147,7 +151,8 @@ def _listen(
     if since or not limit:
         after = _begin(control, since)
     else:
-        newest, after = stream.newest(control, event_filter, limit)
+        (newest, cuts), after = stream.newest(control, event_filter, limit)
+        report_cuts(flags, cuts)
         _print_events(control, session.flags, (document for _, document in newest))
     for documents in stream.follow(control, after, event_filter):
         _print_events(control, session.flags, documents)

@@ -218,7 +218,7 @@ class OverviewView(Dashboard):
             return [*items, panels.Item(Line((Span(error.message, Tone.BAD),)))]
         if not self._runs.is_known:
             return items
-        runs, queued = self._runs.value
+        runs, _, queued = self._runs.value
         return [*items, *overview_runs.runs(runs, self.main_screen.now(), width, queued)]
 
     def _below(self, name: str, width: int, height: int) -> list[Line]:
@@ -249,8 +249,9 @@ class OverviewView(Dashboard):
 
         key = self.key_of("look.open") if summary.findings else ""
         problems.note = [Span(key, Tone.KEY), Span(" shows the cause", Tone.DIM)] if key else []
-
-        self.tile("runs").title = [Span("open and failed runs")]
+        cuts = self._runs.value[1] if self._runs.is_known else ()
+        parts = (Span(f", only {cut.part}", Tone.DIM) for cut in cuts)
+        self.tile("runs").title = [Span("open and failed runs"), *parts]
         all_runs = self.key_of("view.runs")
         self.tile("runs").note = [Span(all_runs, Tone.KEY), Span(" all runs", Tone.DIM)]
 

@@ -17,8 +17,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from flowctl.base.text.formatting import NOTHING, count, one_line, plain, plural
-from flowctl.model.calls.call_queries import MOST_COUNTED
-from flowctl.model.cuts import Bounded, Cut
+from flowctl.model.cuts import MOST_COUNTED, Bounded, Cut
 from flowctl.model.synonyms import OLDER, by_stored_name, with_current
 
 T = TypeVar("T")
@@ -64,10 +63,6 @@ class Table(Struct, frozen=True):
     searched: int = 0
     """The number of rows that were read, if these are the matches of a search among them."""
 
-    def titled(self, title: str) -> str:
-        """Return its title in a sheet, with what is missing."""
-        return "; ".join([title, *(cut.note for cut in self.cuts)])
-
 
 class Sheet(Struct, frozen=True):
     """Everything about one object."""
@@ -81,6 +76,8 @@ class Sheet(Struct, frozen=True):
     """Tables of related objects, with titles."""
     texts: tuple[tuple[str, str], ...] = ()
     """Texts with titles: code, tracebacks, output."""
+    cuts: tuple[Cut, ...] = ()
+    """What the document lacks; people read that in the titles of the tables."""
 
 
 _SHORT = {"concurrency": "CONC."}
