@@ -48,7 +48,6 @@ from flowctl.tui.core.tile_reads import TileFeed
 _MINUTES = 5.0
 _LEAST_CODE = 4
 """The least free lines below the facts that are filled with the code."""
-_FEW = 5
 _ROOMY = 50
 """The least width at which the legend of a chart has room for all series."""
 _LEAST_FOR_RUNS = 60
@@ -234,7 +233,7 @@ class SelectionPanels:
                 and self._target.kind != "plug"
             ):
                 shown = [_ending_with(chart, numbers) for chart in shown]
-            shown = [*map(_without_blips, shown)]
+            shown = [*map(charts.without_blips, shown)]
             shown = [*map(charts.essential, shown)] if width < _ROOMY else shown
             return charts.stack(shown, width, height, ascii_only=self._is_ascii)
         return centered("no data yet; the scheduler records it", width, height)
@@ -307,16 +306,6 @@ def _ending_with(chart: Chart, numbers: ProcessorLive) -> Chart:
         for curve in chart.series
     )
     return replace(chart, series=tuple(series))
-
-
-def _without_blips(chart: Chart) -> Chart:
-    """Return a chart without the waiting messages if they were never more than a few."""
-    shown = (
-        series
-        for series in chart.series
-        if series.name != "waiting" or any((v or 0) > _FEW for v in series.values)
-    )
-    return replace(chart, series=tuple(shown))
 
 
 def _read_hosts(control: Control) -> tuple[list[Agent], Chart | None]:

@@ -38,6 +38,7 @@ _GOOD_HEIGHT = 8
 NO_DATA = "no data yet"
 _LEAST_WIDTH = 22
 _TWO_COLUMNS = 70
+_FEW = 5
 _PLAIN_MARKS = "#*ox"
 _ROUND = (1, 1.5, 2, 3, 4, 5, 6, 8, 10)
 _LEAST_TOPS = {Unit.PERCENT: 100.0, Unit.SECONDS: 0.001}
@@ -192,7 +193,9 @@ def tiled(
     charts: Sequence[Chart], width: int, height: int, *, ascii_only: bool = False
 ) -> list[Line]:
     """Return as many charts as possible: in two columns, or each as a sparkline."""
-    charts = [c for c in charts if any(any(series.values) for series in c.series)] or charts[:1]
+    steady = map(without_blips, charts)
+    charts = [c for c in steady if any(any(series.values) for series in c.series)] or charts[:1]
+
     if len(charts) > 1 and height < 2 * (LEAST_HEIGHT + 1):
         charts = [*map(essential, charts)]
         if sum(len(chart.series) for chart in charts) >= height:
@@ -204,6 +207,16 @@ def tiled(
         )
         return beside([fit(row, width // 2 + 1) for row in left], right)
     return stack(charts, width, height, ascii_only=ascii_only)
+
+
+def without_blips(chart: Chart) -> Chart:
+    """Return a chart without the waiting messages if they were never more than a few."""
+    shown = (
+        series
+        for series in chart.series
+        if series.name != "waiting" or any((v or 0) > _FEW for v in series.values)
+    )
+    return replace(chart, series=tuple(shown))
 
 
 def essential(chart: Chart) -> Chart:
