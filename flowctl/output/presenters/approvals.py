@@ -37,9 +37,9 @@ def read_inbox(control: Control, which: Selection) -> Inbox:
     searched = 0
     if which.matching:
         view = partial(approvals, now=control.clock.now())
-        wanted = range(skipped, skipped + rows)
+        selected = range(skipped, skipped + rows)
         pages = _pages(control, which)
-        waiting, matches = search_objects(pages, view, which.matching, wanted, "oldest")
+        waiting, matches = search_objects(pages, view, which.matching, selected, "oldest")
         cuts, searched = matches.cuts, matches.searched
     else:
         waiting = _pending(control, which, rows, skipped)

@@ -51,9 +51,9 @@ def read_messages(
     """Return the oldest messages of a queue that match, after the first `skipped`."""
     view = partial(traffic_views.messages, now=control.clock.now())
     if matching:
-        wanted = range(skipped, skipped + rows)
+        selected = range(skipped, skipped + rows)
         pages = _all_messages(control, queue)
-        return search_objects(pages, partial(view, is_page=True), matching, wanted, "oldest")
+        return search_objects(pages, partial(view, is_page=True), matching, selected, "oldest")
 
     oldest = queues.oldest(control, queue, rows, skipped)
     return oldest.rows, bounded_table(oldest, view)

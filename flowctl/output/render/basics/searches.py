@@ -48,10 +48,10 @@ def search_objects(
     pages: Iterable[Sequence[T]],
     view: Callable[[Sequence[T]], Table],
     matching: RowFilter,
-    wanted: range,
+    selected: range,
     end: End = "newest",
 ) -> tuple[list[T], Table]:
-    """Return the `wanted` ones of the matching objects, and their table; each object is a row."""
+    """Return the `selected` ones of the matching objects, and their table; each object is a row."""
     matches: list[T] = []
     page: list[T] = []
 
@@ -64,8 +64,8 @@ def search_objects(
         matches.extend(page[index] for index in indexes)
         return indexes
 
-    table = search(tables(pages, remember), keep, len(wanted), end, wanted.start)
-    return matches[wanted.start : wanted.stop], table
+    table = search(tables(pages, remember), keep, len(selected), end, selected.start)
+    return matches[selected.start : selected.stop], table
 
 
 def reverse(table: Table) -> Table:
