@@ -84,6 +84,7 @@ class Logs(SearchableView):
         """The tags in the search: only lines of their runs are read."""
         self._former = location.filter == FORMER_LIFE
         """Whether to scroll to the previous start of the worker after the first lines."""
+
         self.dropped = 0
         self._meter = LineRateMeter()
         self._lag = 0.0
