@@ -76,6 +76,7 @@ _PRESETS = {
     "open": "status=open",
 }
 _SUMMARY_ROWS = 18
+_ROOMY = 100
 _SHORTEST_ID = 6
 _MAX_PREVIEWED = 5
 """Values of approvals that a confirmation shows for each run."""
@@ -513,6 +514,8 @@ class Runs(ListView):
     def heading(self) -> list[Span]:
         """Add the presets, and why runs may be missing."""
         title, *notes = super().heading()
+        if self.size.width < _ROOMY:  # the position and the hints would displace the tabs
+            notes = [note for note in notes if note.tone is not Tone.DIM or self.grid.filter.text]
         presets = [
             Span(f"  [{name}]") if name == self._preset() else Span(f"  {name}", Tone.DIM)
             for name in _PRESETS

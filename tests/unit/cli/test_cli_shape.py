@@ -69,6 +69,7 @@ def test_top_shows_hosts_processors_and_queues(flowctl: Command) -> None:
 @pytest.mark.slow
 def test_top_prints_the_charts_of_an_object(flowctl: Command) -> None:
     assert flowctl.ok("top", "processor/parse").out == "no metrics yet\n"
+    assert flowctl.ok("top", "task/parse.do").out == "no metrics yet\n"
     assert "parse messages" in flowctl.ok("top", "network/shop", "--since", "1h").out
     assert 'page "sales" not found' in flowctl("top", "page/shop/sales").err
     assert 'processor "mail2" not found' in flowctl("top", "processor/shop/mail2").err

@@ -78,11 +78,11 @@ def _read(control: Control, address: str, minutes: float) -> list[stats.Titled]:
     elif (kind := kind_of(prefix)) == "network":
         network = chart_pages.address_of(control, kind, name)
         pins = chart_pages.of_network(control, network)
-    elif kind in CHARTS:
+    elif (kind := "socket" if kind == "task" else kind) in CHARTS:
         name = chart_pages.address_of(control, kind, name)
         return [*map(stats.titled, chart_pages.of_object(control, kind, name, minutes))]
     else:
-        known = ", ".join(sorted({*CHARTS, "page"} - {"cluster"}))
+        known = ", ".join(sorted({*CHARTS, "page", "task"} - {"cluster"}))
         raise InvalidInput(f'the kind "{prefix}" has no charts', remedy=f"use one of {known}")
 
     by_pin = chart_pages.read(control, network, pins, minutes)
