@@ -39,8 +39,8 @@ _BLOCK = 100
 """Rows of one INSERT: to bind and start a statement for each row costs as much as to write it."""
 _MANY_LOOKS = 20
 _SIZE = "SELECT page_count * page_size FROM pragma_page_count, pragma_page_size"
-_SMALL_FILE = 512 * 1024**2
-"""Bytes that SQLite checks in about two seconds. It cannot check a part of a table."""
+_SMALL_FILE = 32 * 1024**2
+"""Bytes that SQLite checks in about a tenth of a second. It cannot check a part of a table."""
 _SYNCHRONOUS = {"off", "normal", "full", "extra"}
 
 
