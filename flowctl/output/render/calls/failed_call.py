@@ -23,20 +23,20 @@ from flowctl.output.render.calls.run_lists import input_text
 _FRAME = re.compile(r"(?m), line \d+, in (\w+)\n[ |]*(.+)")
 """Matches the function of a frame, and its line of code."""
 _INPUT_BYTES = 4_000
-_ROOMY = 9
-"""The height from which the causes have a title."""
 
 
 def trace_lines(call: Call, causes: Sequence[Line], width: int, height: int) -> list[Line]:
     """Return the traceback, and below it what the calls with this error have in common."""
     below = [piece for cause in causes for piece in wrap_words(cause, width)]
-    if below and height >= _ROOMY:
-        below[:0] = [EMPTY, line(("this error against successful calls", Tone.TITLE))]
 
     trace = innermost_frames(call, width, height - min(len(below), height // 3))
     if not (call.failure and call.failure.type in call.failure.traceback):
         trace += wrap_words(line((printable(failure_text(call)), Tone.BAD)), width)
-    return [*trace, *below]
+
+    # The title, and then the gap above it, appear if they displace nothing.
+    title = [EMPTY, line(("this error against successful calls", Tone.TITLE))]
+    spare = height - len(trace) - len(below)
+    return [*trace, *(title[-spare:] if below and spare > 0 else ()), *below]
 
 
 def place_text(failed: FailedCall) -> str:
