@@ -13,7 +13,7 @@ from flowctl.planning.verdict import progress
 
 BY_HAND = "decided by "
 """The beginning of the reason if a person has ended the rollout."""
-_RECENT = 900.0
+RECENT = 900.0
 """Seconds for which a withdrawal is an alert."""
 
 
@@ -87,7 +87,7 @@ def needing_attention(
     for rollout in newest_first:
         # At least 1, since the default alert rules look for a value above 0.
         seconds = max(1.0, (now - (rollout.ended_at or rollout.deadline)).total_seconds())
-        is_news = seconds < _RECENT and not rollout.reason.startswith((BY_HAND, REPLACED))
+        is_news = seconds < RECENT and not rollout.reason.startswith((BY_HAND, REPLACED))
         if rollout.network not in networks and (
             rollout.state is RolloutState.UNDECIDED
             or (rollout.state is RolloutState.WITHDRAWN and is_news)

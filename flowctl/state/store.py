@@ -281,8 +281,9 @@ class Store:
     call_totals: CallTotals = _repository("state.records.call_totals", "CallTotals")
     """Numbers of ended calls by processor."""
     call_samples: CallSamples = _repository("state.calls.call_samples", "CallSamples")
-    failure_groups: FailureGroups = _repository("state.calls.failure_groups", "FailureGroups")
     """Random samples of recorded calls."""
+    failure_groups: FailureGroups = _repository("state.calls.failure_groups", "FailureGroups")
+    """Numbers of failed calls by socket and exception."""
     learned_sends: LearnedSends = _repository("state.records.learned_sends", "LearnedSends")
     """Which socket sends to which."""
     schedules: Schedules = _repository("state.fleet.schedules", "Schedules")

@@ -37,7 +37,7 @@ from flowctl.output.render.basics.lines import EMPTY, Line
 from flowctl.output.render.basics.table import Document, builtin
 from flowctl.output.render.calls.traces import trace_document, trace_text
 from flowctl.output.render.calls.waterfall import terminal_lines
-from flowctl.services.calls import queued, replays, run_states
+from flowctl.services.calls import calls, queued, replays, run_states
 from flowctl.services.control import Control
 from flowctl.services.records import call_selectors, separate_runs, tags
 from flowctl.services.runs import traced_runs
@@ -103,6 +103,9 @@ def trace(
         else:
             emit("\n".join(_text(control, run, ascii_only=ascii_only) for run in runs))
 
+        for run in runs:
+            report_cuts(session.flags, calls.cuts_of_trace(control, run))
+
 
 def _selected_ids(
     session: Session, control: Control, tag: Tagged, ran_by: str, limit: int
@@ -153,6 +156,7 @@ def _show_folded(
         lines += [EMPTY] if lines else []
         lines += terminal_lines(run, unfolding, width)
     emit_lines(lines, session.flags, ascii_only=ascii_only)
+    report_cuts(session.flags, (cut for run in runs for cut in run.cuts))
 
 
 def _text(control: Control, run_calls: list[Call], *, ascii_only: bool) -> str:

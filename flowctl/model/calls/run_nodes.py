@@ -24,6 +24,7 @@ from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.calls.separate_runs import NO_SEPARATE_RUNS, SeparateRuns
 from flowctl.model.calls.tags import Tag
 from flowctl.model.calls.values import Value
+from flowctl.model.cuts import Cut
 from flowctl.model.networks.releases import ReleaseMark
 from flowctl.model.states import CallStatus
 
@@ -230,3 +231,5 @@ class TracedRun:
     """Of the selected call."""
     releases: Sequence[ReleaseMark] = ()
     """Those of its networks while it ran."""
+    cuts: Sequence[Cut] = ()
+    """The runs that joins connect to it, and that `tree` lacks."""

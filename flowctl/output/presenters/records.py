@@ -132,6 +132,9 @@ def describe_run(control: Control, name: str) -> Sheet:
         started = separate_runs_text(separate).removeprefix("started ")
         properties = (*properties, ("started", started))
 
+    cuts = calls.cuts_of_trace(control, run_calls)
+    properties += tuple(("joins", cut.note) for cut in cuts)
+
     document = trace_document(
         run_calls,
         waits=waits.explain(control, run_calls),
@@ -147,7 +150,7 @@ def describe_run(control: Control, name: str) -> Sheet:
         document=document | {"parts": builtin(parts), "replayed_as": replayed},
         tables=(("Calls", traffic_views.calls(_most_telling(run_calls), now)),),
         texts=_omitted_calls(row.id, len(run_calls) - _CALLS_OF_RUN),
-        cuts=cuts_of_tags([tagged]),
+        cuts=cuts + cuts_of_tags([tagged]),
     )
 
 

@@ -21,6 +21,7 @@ from datetime import timedelta
 from msgspec import Struct, structs
 
 from flowctl.base.clock import within
+from flowctl.base.text.formatting import plural
 from flowctl.errors import (
     CallFailed,
     FlowError,
@@ -47,6 +48,7 @@ from flowctl.model.calls.messages import (
 )
 from flowctl.model.calls.values import BYTES, JSON
 from flowctl.model.calls.waits import REASONS
+from flowctl.model.cuts import Cut
 from flowctl.model.ids import CallId, RunId, is_id
 from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket, Track
@@ -593,9 +595,7 @@ def continuing_runs(
     control: Control, run_calls: Sequence[Call], known_runs: Collection[RunId]
 ) -> list[RunId]:
     """Return some further runs in which joins by a field have used the values of these calls."""
-    values = [call.id for call in run_calls if call.status is CallStatus.JOINED]
-    links = control.store.traffic.joins.links(values, JOINED_BY) if values else []
-    receivers = (_record_of(control, CallId(other_id)) for _, other_id in links[:_MOST_LINKS])
+    receivers = (_record_of(control, id_) for id_ in _joined_by(control, run_calls)[:_MOST_LINKS])
     runs = dict.fromkeys(
         call.run_id for call in receivers if call and call.run_id not in known_runs
     )
@@ -629,12 +629,38 @@ def with_connected(
         return traced
 
     known = {call.id: call for call in traced}
-    joining = [call.id for call in traced if call.argument or call.plug or not call.parent]
-    for _, other_id in traffic.joins.links(joining, JOINED_WITH)[:_MOST_LINKS]:
-        while (
-            other_id and other_id not in known and (call := _record_of(control, CallId(other_id)))
-        ):
+    for other_id in _joined_with(control, traced)[:_MOST_LINKS]:
+        while other_id and other_id not in known and (call := _record_of(control, other_id)):
             known[call.id] = structs.replace(call, output="")
-            other_id = call.parent
+            other_id = CallId(call.parent)
 
     return list(known.values())
+
+
+def cuts_of_trace(control: Control, traced: Sequence[Call]) -> tuple[Cut, ...]:
+    """Return a cut if joins connect the calls of a trace to runs that it lacks."""
+    linked = {*_joined_by(control, traced), *_joined_with(control, traced)}
+    lacking = sorted(linked - {call.id for call in traced})
+    others = control.store.traffic.calls.find(lacking) if lacking else []
+    if not (runs := sorted({call.run_id for call in others})):
+        return ()
+
+    part = f"without {plural(len(runs), 'joined run')}"
+    return (Cut(f"the trace is shown {part}", part).referring_to(f"flowctl trace {runs[0][:12]}"),)
+
+
+def _joined_by(control: Control, run_calls: Sequence[Call]) -> list[CallId]:
+    """Return the calls of other runs that have used the values of these calls."""
+    values = [call.id for call in run_calls if call.status is CallStatus.JOINED]
+    return _linked(control, values, JOINED_BY)
+
+
+def _joined_with(control: Control, run_calls: Sequence[Call]) -> list[CallId]:
+    """Return the values of other runs that these calls have used."""
+    joining = [call.id for call in run_calls if call.argument or call.plug or not call.parent]
+    return _linked(control, joining, JOINED_WITH)
+
+
+def _linked(control: Control, ids: Sequence[CallId], action: str) -> list[CallId]:
+    links = control.store.traffic.joins.links(ids, action) if ids else []
+    return list(dict.fromkeys(CallId(other_id) for _, other_id in links))

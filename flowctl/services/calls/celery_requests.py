@@ -14,6 +14,7 @@ from flowctl.model.calls.hidden_inputs import USUAL_STAND_IN, is_hidden_by_sende
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.fleet import Deployment
+from flowctl.model.cuts import ALL
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
 from flowctl.portable.celery.messages import CELERY, REST, unpack_arguments
@@ -22,7 +23,8 @@ from flowctl.portable.formats.references import ids_in
 from flowctl.services.control import Control
 from flowctl.services.queues import celery_queues
 
-_MOST_LISTED = 10_000
+_MOST_DELAYED = 10_000
+"""The delayed calls of each task that are listed."""
 _PREFETCH = 4
 """The tasks that Celery's worker reserves for each unit of concurrency, by default."""
 _ETA_PRIORITY = 6
@@ -46,7 +48,7 @@ def active(node: Node) -> list[Request]:
     network = node.deployment.network
     processor = node.deployment.processor
     running = CallFilter(
-        network=network, processor=processor, status=(CallStatus.RUNNING,), limit=_MOST_LISTED
+        network=network, processor=processor, status=(CallStatus.RUNNING,), limit=ALL
     )
     records = node.control.store.traffic.calls
     calls = [call for call in records.page(running)[0] if call.agent == node.deployment.agent]
@@ -82,7 +84,10 @@ def scheduled(node: Node) -> list[dict[str, object]]:
     """Return the delayed calls; no worker holds them, so the first one reports all."""
     if node.name != next(iter(node.addressed)):
         return []
-    delayed = celery_queues.delayed(node.control, node.deployment.network, _MOST_LISTED)
+
+    delayed, cuts = celery_queues.delayed(node.control, node.deployment.network, _MOST_DELAYED)
+    for cut in cuts:
+        logging.getLogger("flowctl").warning("scheduled: %s", cut.note)
     return [_delayed_request(node, socket, message) for socket, message in delayed]
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from flowctl.model.calls.messages import Message
+from flowctl.model.cuts import Bounded, Cut
 from flowctl.model.networks.flow import Processor, Socket
 from flowctl.portable.celery.names import name_of
 from flowctl.services.control import Control
@@ -51,15 +52,25 @@ def waiting(
     return sorted(tasks, key=lambda task: task[1].sent_at or now)[:most]
 
 
-def delayed(control: Control, network: str, most: int) -> list[tuple[Socket, Message]]:
+def delayed(control: Control, network: str, most: int) -> Bounded[tuple[Socket, Message]]:
     """Return the delayed tasks of a network, up to `most` of each socket."""
     timers = control.store.timers
     sockets = {socket.queue: socket for socket in control.store.flows.sockets(network)}
-    return [
+    counts = timers.counts(sockets)
+
+    rows = [
         (sockets[queue], message)
-        for queue in sorted(timers.counts(sockets))
+        for queue in sorted(counts)
         for message in timers.messages(queue, most)
     ]
+    cuts = (
+        Cut(
+            f"only the first {most:,} of {count:,} delayed calls of {queue} are listed"
+        ).referring_to(f"flowctl queue peek {queue}")
+        for queue, count in counts.items()
+        if count > most
+    )
+    return Bounded(rows, tuple(cuts))
 
 
 def names_in(control: Control, processor: Processor) -> list[str]:

@@ -128,6 +128,7 @@ class RunReader:
             waits=waits.explain(control, [node.call for node in explained if node.call]),
             task_names=self._definitions.names,
             releases=_releases_during(control, tree),
+            cuts=calls.cuts_of_trace(control, tree.records.calls),
         )
 
     def _find_first(self, control: Control) -> queued.QueuedCall:

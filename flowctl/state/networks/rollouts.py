@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from contextlib import suppress
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any
 
 from msgspec import structs
@@ -78,6 +78,11 @@ class Rollouts(Repository):
     def latest(self, network: str = "", limit: int | None = KEPT) -> list[Rollout]:
         """Return the rollouts of a network, or of all, newest first."""
         return self._load(*within(RolloutRow, network=network), limit=limit)
+
+    @reading
+    def ended_since(self, moment: datetime) -> list[Rollout]:
+        """Return the rollouts of all networks that have ended since a time, newest first."""
+        return self._load(RolloutRow.ended_at >= moment)
 
     @reading
     def find(self, rollout_id: str) -> Rollout | None:

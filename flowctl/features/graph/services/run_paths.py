@@ -15,6 +15,7 @@ from flowctl.model.addresses import QueueName, SocketName, socket_name
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import START
 from flowctl.model.calls.runs import AlikeCalls, OpenCalls, RunState
+from flowctl.model.cuts import Cut
 from flowctl.model.networks.flow import Topology
 from flowctl.model.networks.naming import with_queue
 from flowctl.planning import run_edges
@@ -43,6 +44,8 @@ class RunPath:
     edges: run_edges.RunEdges
     groups: Mapping[str, AlikeCalls]
     """Of a run with more than `MOST_READ` calls, `calls` has only one of each of these."""
+    cuts: Sequence[Cut] = ()
+    """The runs that joins connect to it, and that `calls` lacks."""
 
     @cached_property
     def waits(self) -> dict[SocketName, list[OpenCalls]]:
@@ -92,7 +95,9 @@ def _read(control: Control, name: str) -> RunPath:
         sends=tuple(sorted({*topology.sends, *edges.sends})),
         catches=tuple(sorted({*topology.catches, *edges.catches})),
     )
-    return RunPath(state, run_calls, topology, edges, groups)
+    return RunPath(
+        state, run_calls, topology, edges, groups, calls.cuts_of_trace(control, run_calls)
+    )
 
 
 def _all_calls(control: Control, name: str) -> list[Call]:

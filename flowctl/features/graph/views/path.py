@@ -133,11 +133,12 @@ class Path(GraphView):
         if not isinstance(self.seen, RunSnapshot):
             return [Span(self.description)]
         run = Span(f"run {self.seen.run.state.id[:12]}", Tone.STRONG)
+        lacking = [Span(f"  {cut.part}", Tone.WARN) for cut in self.seen.run.cuts]
         totals = Span(f"  {whole(self.seen.cards[True])}")
         selection = self._selection(self.seen.sketch.graph)
-        length = sum(len(span.text) for span in (run, totals, *selection))
+        length = sum(len(span.text) for span in (run, *lacking, totals, *selection))
         has_room = length < self.graph_widget.size.width
-        return [run, totals, *selection] if has_room or not selection else [run, *selection]
+        return [run, *lacking, *([totals] if has_room or not selection else []), *selection]
 
     def _selection(self, graph: Graph) -> list[Span]:
         if (here := self.graph_widget.cursor) is None:

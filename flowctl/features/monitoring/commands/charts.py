@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 
 from flowctl.base.text.formatting import harmless
 from flowctl.cli.frame.flags import Flags, OutputFormat
-from flowctl.cli.frame.output import emit, show_lines, show_object, show_rows
+from flowctl.cli.frame.output import emit, report_cuts, show_lines, show_object, show_rows
 from flowctl.cli.frame.streams import is_utf8
 from flowctl.cli.frame.watch import in_place, is_screen
 from flowctl.errors import InvalidInput
@@ -16,6 +16,7 @@ from flowctl.features.monitoring.services import chart_pages, metrics
 from flowctl.features.monitoring.text import stats
 from flowctl.model.addresses import split_name
 from flowctl.model.cluster.charts import CHARTS
+from flowctl.model.cuts import Bounded
 from flowctl.output.render.basics.kinds import kind_of
 from flowctl.output.render.basics.table import Document, builtin
 from flowctl.recipe.syntax.times import moment
@@ -41,10 +42,12 @@ def show_charts(control: Control, address: str, since: str, flags: Flags, *, fol
     def text() -> str:
         width = shutil.get_terminal_size().columns
         is_plain = not is_utf8(sys.stdout)
-        lines = stats.printed(_read(control, address, minutes), width, minutes, ascii_only=is_plain)
+        charts, cuts = _read(control, address, minutes)
+        lines = stats.printed(charts, width, minutes, ascii_only=is_plain)
         output = (
             "".join(f"{harmless(line.text).rstrip()}\n" for line in lines) or "no metrics yet\n"
         )
+        output += "".join(f"{cut.note}\n" for cut in cuts)
         return output.translate(_FRAMES) if is_plain else output
 
     if follow and not is_screen(flags):
@@ -53,11 +56,17 @@ def show_charts(control: Control, address: str, since: str, flags: Flags, *, fol
         in_place(control, text)
     elif flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
         emit(text())
-    elif flags.output in (OutputFormat.JSONL, OutputFormat.CSV):
-        show = show_lines if flags.output is OutputFormat.JSONL else show_rows
-        show([*_points(_read(control, address, minutes))], flags)
     else:
-        titled_charts = _read(control, address, minutes)
+        titled_charts, cuts = _read(control, address, minutes)
+        _show_values(titled_charts, flags)
+        report_cuts(flags, cuts)
+
+
+def _show_values(titled_charts: Sequence[stats.Titled], flags: Flags) -> None:
+    if flags.output in (OutputFormat.JSONL, OutputFormat.CSV):
+        show = show_lines if flags.output is OutputFormat.JSONL else show_rows
+        show([*_points(titled_charts)], flags)
+    else:
         items = [
             {"title": titled.text, **builtin(titled.chart)}
             for titled in titled_charts
@@ -66,7 +75,7 @@ def show_charts(control: Control, address: str, since: str, flags: Flags, *, fol
         show_object("charts", {"items": items}, flags, [titled.text for titled in titled_charts])
 
 
-def _read(control: Control, address: str, minutes: float) -> list[stats.Titled]:
+def _read(control: Control, address: str, minutes: float) -> Bounded[stats.Titled]:
     prefix, _, name = address.partition("/")
     if prefix == "page":
         network, page = split_name(name)
@@ -80,13 +89,14 @@ def _read(control: Control, address: str, minutes: float) -> list[stats.Titled]:
         pins = chart_pages.of_network(control, network)
     elif (kind := "socket" if kind == "task" else kind) in CHARTS:
         name = chart_pages.address_of(control, kind, name)
-        return [*map(stats.titled, chart_pages.of_object(control, kind, name, minutes))]
+        charts, cuts = chart_pages.of_object(control, kind, name, minutes)
+        return Bounded([*map(stats.titled, charts)], cuts)
     else:
         known = ", ".join(sorted({*CHARTS, "page", "task"} - {"cluster"}))
         raise InvalidInput(f'the kind "{prefix}" has no charts', remedy=f"use one of {known}")
 
     by_pin = chart_pages.read(control, network, pins, minutes)
-    return [stats.pinned(pin, network, chart) for pin, chart in by_pin.items()]
+    return Bounded([stats.pinned(pin, network, chart) for pin, chart in by_pin.items()])
 
 
 def _points(charts: Sequence[stats.Titled]) -> Iterator[Document]:

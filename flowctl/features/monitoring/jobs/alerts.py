@@ -242,7 +242,9 @@ class AlertMonitor:
             if any(processor.rollout for processor in snapshot.fleet.processors)
             else []
         )
-        for rollout, seconds in rollout_reports.needing_attention(active + rollouts.latest(), now):
+        ended = rollouts.ended_since(now - timedelta(seconds=rollout_reports.RECENT))
+
+        for rollout, seconds in rollout_reports.needing_attention(active + ended, now):
             can_retry = has_calls_to_retry(self._control, rollout)
             text = rollout_reports.findings(rollout, can_retry=can_retry)[0].sentence
             yield ("rollout", rollout.network, rollout.name, rollout.state), (seconds, text)

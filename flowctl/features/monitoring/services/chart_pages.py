@@ -9,6 +9,7 @@ from flowctl.errors import NotFound
 from flowctl.features.monitoring.services import metrics, result_values
 from flowctl.model.addresses import split_name
 from flowctl.model.cluster.charts import CHARTS, Chart
+from flowctl.model.cuts import Bounded
 from flowctl.model.networks.flow import Plug, Processor, Socket
 from flowctl.model.networks.pages import Pin
 from flowctl.services.cluster import processors
@@ -38,17 +39,11 @@ def address_of(control: Control, kind: str, name: str) -> str:
     return name
 
 
-def of_object(control: Control, kind: str, address: str, minutes: float) -> list[Chart]:
-    """Return the charts of an object that have data: the values of its calls, then its metrics.
-
-    Values named `id` or `..._id` are left out.
-    """
-    return [
-        chart
-        for read in (result_values.charts, metrics.charts)
-        for chart in read(control, kind, address, minutes=minutes).values()
-        if chart.series and chart.name.rpartition("_")[2] != "id"
-    ]
+def of_object(control: Control, kind: str, address: str, minutes: float) -> Bounded[Chart]:
+    """Return the charts of an object that have data: the values of its calls, then its metrics."""
+    of_values, cuts = result_values.charts(control, kind, address, minutes=minutes)
+    of_metrics = metrics.charts(control, kind, address, minutes=minutes).values()
+    return Bounded([chart for chart in (*of_values, *of_metrics) if chart.series], cuts)
 
 
 def of_network(control: Control, network: str, chart: str = "messages") -> tuple[Pin, ...]:
@@ -75,10 +70,14 @@ def read(
 
     @cache
     def charts(kind: str, address: str, is_value: bool) -> dict[str, Chart]:
-        only = {pin.chart for pin in pins if (pin.kind, pin.address(network)) == (kind, address)}
+        own = [pin for pin in pins if (pin.kind, pin.address(network)) == (kind, address)]
         try:
             if is_value:
-                return result_values.charts(control, kind, address, minutes=minutes)
+                keys = {pin.value for pin in own if pin.value}
+                of_values = result_values.charts(control, kind, address, minutes=minutes, keys=keys)
+                return {chart.name: chart for chart in of_values.rows}
+
+            only = {pin.chart for pin in own}
             return metrics.charts(control, kind, address, minutes=minutes, only=only, cache=samples)
         except NotFound:
             return {}

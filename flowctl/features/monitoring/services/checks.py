@@ -60,7 +60,7 @@ from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent, Lease, Worker
 from flowctl.model.cluster.hosts import Host
 from flowctl.model.cluster.servers import Member
-from flowctl.model.cuts import ALL
+from flowctl.model.cuts import ALL, Cut
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.schedule import Catchup, Overlap
 from flowctl.model.networks.webhooks import REFUSED
@@ -396,15 +396,32 @@ def _silent_schedules(observation: Observation) -> Iterator[Finding]:
         yield from keyed_schedule_checks.not_fired(observation.control, observation.processors)
 
 
-def _schedules(observation: Observation) -> Iterator[Finding]:
-    """Yield the times that `overlap` or the default of `catchup` has just left out."""
-    store = observation.control.store
-    events = _recent_skips(observation)
-    for stored in keyed_schedule_checks.skipping(observation.control, events):
+def _overlapping(observation: Observation, events: Sequence[Event]) -> Iterator[Finding]:
+    """Yield the run-time schedules that a run holds, and what was not checked."""
+    skipping, cuts = keyed_schedule_checks.skipping(observation.control, events)
+    if len(events) >= _MOST_SKIPS:
+        cuts += (Cut(f"only the newest {_MOST_SKIPS:,} skipped times of schedules were checked"),)
+    for cut in cuts:
+        yield Finding(
+            "schedules",
+            Severity.NOTICE,
+            cut.note,
+            "flowctl events schedule",
+            network=observation.network,
+        )
+
+    for stored in skipping:
         if not stored.schedule.paused:
             yield from _held_schedule(
                 observation.control, stored.socket, stored.fire_name, stored.name
             )
+
+
+def _schedules(observation: Observation) -> Iterator[Finding]:
+    """Yield the times that `overlap` or the default of `catchup` has just left out."""
+    store = observation.control.store
+    events = _recent_skips(observation)
+    yield from _overlapping(observation, events)
 
     skips = [event for event in events if f"catchup: {Catchup.ONCE}" in event.note]
     if not skips:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import timedelta
 from itertools import islice
 
@@ -18,13 +18,14 @@ from flowctl.model.addresses import (
 )
 from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.model.cuts import Bounded, Cut
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.stored_schedules import ALL_KEYS, ScheduleFilter, StoredSchedule
 from flowctl.planning import socket_state
 from flowctl.services.control import Control
 
 _MOST_CHECKED = 10
-"""The schedules that are looked up for a list of events."""
+"""The schedules for which a holding run is looked for."""
 _OVERDUE_AFTER = timedelta(minutes=2)
 """A leader needs up to a minute for 10,000 schedules that are due at once."""
 
@@ -88,8 +89,11 @@ def missed(control: Control, events: Sequence[Event]) -> Iterator[Finding]:
     for event in events:
         by_socket[event.network, event.object.partition(":")[0]].append(event)
 
+    with_schedules = control.store.schedules.sockets()
     for (network, socket), of_socket in by_socket.items():
-        if not (newest := list(islice(_with_schedules(control, of_socket), 2))):
+        if named_queue(network, socket) not in with_schedules:
+            continue
+        if not (newest := list(islice(_with_schedules(control, _last_of_each(of_socket)), 2))):
             continue
 
         last, stored = newest[0]
@@ -106,21 +110,32 @@ def missed(control: Control, events: Sequence[Event]) -> Iterator[Finding]:
         )
 
 
-def skipping(control: Control, events: Sequence[Event]) -> list[StoredSchedule]:
+def skipping(control: Control, events: Sequence[Event]) -> Bounded[StoredSchedule]:
     """Return the run-time schedules of the newest of these events that report an overlap."""
-    overlaps = [event for event in events if "overlap: " in event.note]
-    return [stored for _, stored in _with_schedules(control, overlaps)]
+    overlaps = _last_of_each([event for event in events if "overlap: " in event.note])
+    schedules = [stored for _, stored in _with_schedules(control, overlaps[:_MOST_CHECKED])]
+    if len(overlaps) <= _MOST_CHECKED:
+        return Bounded(schedules)
+
+    part = f"the newest {_MOST_CHECKED} of {len(overlaps):,} run-time schedules"
+    note = f"only {part} that skipped a time were checked for a run that holds them"
+    return Bounded(schedules, (Cut(note, part),))
 
 
-def _with_schedules(
-    control: Control, events: Sequence[Event]
-) -> Iterator[tuple[Event, StoredSchedule]]:
-    """Yield the last event of some run-time schedules that still exist, newest first."""
+def _last_of_each(events: Sequence[Event]) -> list[Event]:
+    """Return the last event of each run-time schedule, newest first."""
     last: dict[tuple[str, str], Event] = {}
     for event in reversed(events):
         if ":" in event.object:
             last.setdefault((event.network, event.object), event)
-    for event in islice(last.values(), _MOST_CHECKED):
+    return list(last.values())
+
+
+def _with_schedules(
+    control: Control, events: Iterable[Event]
+) -> Iterator[tuple[Event, StoredSchedule]]:
+    """Yield each event with its run-time schedule, if that still exists."""
+    for event in events:
         socket, _, key = event.object.partition(":")
         schedule_filter = ScheduleFilter(socket=named_queue(event.network, socket), key=key)
         for stored in control.store.schedules.find(schedule_filter, with_payload=False):

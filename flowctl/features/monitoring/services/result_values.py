@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import suppress
 from datetime import datetime, timedelta
 
@@ -14,6 +14,7 @@ from flowctl.errors import StateDenied
 from flowctl.features.monitoring.services.metrics import POINTS, RECENT, Steps, TimedValue, resample
 from flowctl.model.addresses import NO_SOCKET, SocketName, short_name_of, socket_prefix
 from flowctl.model.cluster.charts import Chart, Series, Unit
+from flowctl.model.cuts import Bounded, Cut
 from flowctl.portable.formats.unset_marks import without_marks
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
@@ -22,16 +23,22 @@ from flowctl.services.networks import sockets
 _CALLS = 2000
 """Maximum number of results, and of emitted values, that are read."""
 _CHARTS = 12
-"""Maximum number of charts."""
+"""Maximum number of charts, unless their keys are named."""
 
 
 def charts(
-    control: Control, kind: str, address: str, *, minutes: float = RECENT, points: int = POINTS
-) -> dict[str, Chart]:
-    """Return charts of the numbers that a processor or socket returned or emitted, by name.
+    control: Control,
+    kind: str,
+    address: str,
+    *,
+    minutes: float = RECENT,
+    points: int = POINTS,
+    keys: Collection[str] = (),
+) -> Bounded[Chart]:
+    """Return charts of the numbers that a processor or socket returned or emitted.
 
-    An object has a chart for each of its keys with a number. Other kinds have none, and neither do
-    accounts that may not read results.
+    Each of `keys` that has a number gets a chart; by default the first keys other than `id` and
+    `..._id`. Other kinds have no charts, and neither do accounts that may not read results.
     """
     if kind == "socket":
         socket = sockets.find(control, address)
@@ -44,7 +51,7 @@ def charts(
         name = processor.name
         only = NO_SOCKET
     else:
-        return {}
+        return Bounded([])
 
     end = control.clock.now()
     by_key: dict[str, dict[str, list[TimedValue]]] = {}
@@ -58,13 +65,23 @@ def charts(
                 )
                 series.append(TimedValue(at.timestamp(), number))
 
-    unmarked = (_chart(key, by_key[key], end, points) for key in sorted(by_key)[:_CHARTS])
-    return {
-        chart.name: replace(
-            chart, releases=control.store.journal.release_marks(network, chart.begin)
-        )
-        for chart in unmarked
-    }
+    charted, cuts = Bounded([key for key in keys if key in by_key]) if keys else _first_keys(by_key)
+    unmarked = (_chart(key, by_key[key], end, points) for key in charted)
+    marks = control.store.journal.release_marks
+    return Bounded(
+        [replace(chart, releases=marks(network, chart.begin)) for chart in unmarked], cuts
+    )
+
+
+def _first_keys(keys: Collection[str]) -> Bounded[str]:
+    """Return the keys that have a chart without a pin."""
+    measures = sorted(key for key in keys if key.rpartition("_")[2] != "id")
+    if len(measures) <= _CHARTS:
+        return Bounded(measures)
+
+    part = f"the first {_CHARTS} of {len(measures):,} values"
+    note = f"only {part} have a chart; add others to `pages` in the recipe"
+    return Bounded(measures[:_CHARTS], (Cut(note, part),))
 
 
 def _values(

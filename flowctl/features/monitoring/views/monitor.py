@@ -20,6 +20,7 @@ from flowctl.features.monitoring.text import stats
 from flowctl.features.monitoring.views import chart_grid
 from flowctl.model.addresses import split_name
 from flowctl.model.cluster.charts import CHARTS, Chart
+from flowctl.model.cuts import Cut
 from flowctl.model.networks.pages import Pin
 from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.lines import line as text_line
@@ -57,6 +58,8 @@ class _Reading(NamedTuple):
     of_object: tuple[Chart, ...] = ()
     object_pin: Pin | None = None
     """Names the object; None if its charts cannot be pinned."""
+    cuts: tuple[Cut, ...] = ()
+    """Why `of_object` lacks charts."""
 
 
 class Monitor(chart_grid.ChartGrid):
@@ -175,7 +178,7 @@ class Monitor(chart_grid.ChartGrid):
         self._show_page()
 
     def _show_page(self) -> None:
-        network, _, charts, of_object, _ = self._found
+        network, _, charts, of_object, *_ = self._found
         if self._page == _OF_OBJECT:
             self.show_charts([*map(stats.titled, of_object)])
         else:
@@ -196,6 +199,7 @@ class Monitor(chart_grid.ChartGrid):
 
         top, rest = rows(area, 3, 1.0)
         self._names.title = [Span(f"{self._found.network} pages".strip())]
+        self._names.title += [Span(f"; {cut.note}", Tone.WARN) for cut in self._found.cuts]
         return {**super().place_tiles(rest), self._names: top}
 
     def scrolled(self) -> None:
@@ -400,13 +404,13 @@ def _read_object(about: Target, minutes: float, chosen: str, control: Control) -
         return _Reading("", {_ALL: ()}, {})
 
     address = chart_pages.address_of(control, about.kind, about.address)
-    charts = tuple(chart_pages.of_object(control, about.kind, address, minutes))
+    charts, cuts = chart_pages.of_object(control, about.kind, address, minutes)
     own_network, pin = chart_pages.pin_of(control, about.kind, address) or (about.network, None)
 
     names = [network.name for network in networks.list_networks(control)]
     network = own_network or chosen or (names[0] if len(names) == 1 else "")
     pinned = pages.of(control, network) if network in names else {}
-    return _Reading(network, {_ALL: (), **pinned}, {}, charts, pin)
+    return _Reading(network, {_ALL: (), **pinned}, {}, tuple(charts), pin, cuts)
 
 
 def _read(

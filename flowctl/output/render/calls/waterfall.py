@@ -367,4 +367,5 @@ def run_totals(run: TracedRun) -> list[Span]:
     spans += [Span(f"  {number:,} {word}", tone) for number, word, tone in numbers if number]
     if run.separate.count:
         spans.append(Span(f"  {plural(run.separate.count, 'separate run')}", Tone.NOTE))
+    spans += [Span(f"  {cut.part}", Tone.WARN) for cut in run.cuts]
     return [*spans, Span("  partial", Tone.WARN)] if state.omitted else spans

@@ -34,7 +34,7 @@ def record(control: Control, minutes_ago: float, result: object, socket: str = "
 
 
 def read(control: Control, kind: str, name: str) -> dict[str, tuple[float | None, ...]]:
-    found = result_values.charts(control, kind, name, minutes=4, points=4).values()
+    found = result_values.charts(control, kind, name, minutes=4, points=4).rows
     return {f"{chart.name} {one.name}": one.values for chart in found for one in chart.series}
 
 
