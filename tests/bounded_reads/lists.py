@@ -1,6 +1,6 @@
 """Declares for each command, view, route and method which source it lists, or why it lists none.
 
-`test_bounded_reads.py` derives the names from the product, so a new one must be added here.
+`test_declarations.py` derives the names from the product, so a new one must be added here.
 """
 
 from __future__ import annotations
@@ -50,6 +50,7 @@ KINDS = {
     "version": Listed("versions"),
     "alert": Listed("alerts"),
     "channel": Listed("channels"),
+    "rollout": Listed("rollouts"),
 }
 """The listings of `ls`, `get` and `/v1/KIND`."""
 DETAILS = {
@@ -97,6 +98,15 @@ COMMANDS = {
     "context ls": [Listed("contexts")],
     "secret ls": [Listed("secrets")],
     "token ls": [Listed("tokens")],
+    "library ls": [Listed("templates")],
+    "library search": [Listed("templates", "template")],
+    "queue trash": [Listed("trash")],
+    "store ls": [Listed("stores")],
+}
+ALL_COMMANDS = {
+    **COMMANDS,
+    **{f"ls {kind}": [listed] for kind, listed in KINDS.items()},
+    **{f"show {kind}": listed for kind, listed in DETAILS.items()},
 }
 OTHER_COMMANDS = {
     "changes something, or runs code": """
@@ -115,13 +125,13 @@ OTHER_COMMANDS = {
     "prints one object or text": """
         explain, plan, diff, export, result, graph, whoami, completion, help, info, version, config *,
         library show, rollout status, errors show, gate show, task code, db check, db json,
-        context show, user show, ls rollout, show node, show agent, show scheduler, show task,
+        context show, user show, show node, show agent, show scheduler, show task,
         show plug, show wait, show approval, show deployment, show worker, show event, show schedule,
         show change, show version, show rollout, show alert, show channel""",
     "prints findings and totals": "status, why, doctor",
     "reads a whole file, folder or table of settings": """
-        library ls, library search, alerts rules, task functions, queue trash, store ls, user ls,
-        host status, service status""",
+        alerts rules, task functions, host status, service status""",
+    "needs Postgres; see the test of accounts": "user ls",
     "follows new events": "listen",
     "is another name of ls or show": "get, describe",
 }
@@ -147,9 +157,11 @@ TABS = {
         name: [Shown(name)]
         for name in (
             *("schedules", "approvals", "errors", "waits", "schedulers", "networks", "versions"),
-            *("events", "alerts", "channels"),
+            *("events", "alerts", "channels", "rollouts"),
         )
     },
+    "library": [Shown("templates")],
+    "clusters": [Shown("contexts")],
     "runs": [Shown("failures")],
     "calls": [Shown("failures")],
     "hosts": [Shown("agents")],
@@ -166,7 +178,7 @@ OTHER_TABS = {
     "draws one network or run, and counts what it folds": "graph, past, path, trace, tree, users",
     "shows charts": "monitor, stats",
     "has a test of its own": "overview, source",
-    "reads a whole file, folder or table of settings": "library, clusters, rollouts, output",
+    "reads a whole file, folder or table of settings": "output",
 }
 
 ROUTES = {

@@ -5,15 +5,15 @@ Each item has a mark: a text that every list of such items shows, and that no ot
 
 from __future__ import annotations
 
-import io
 import json
 from collections.abc import Iterator, Sequence
 from hashlib import blake2s
 from typing import Any
-from unittest.mock import patch
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
+from flowctl.features.alerts.services import stored_channels
+from flowctl.model.addresses import trash_queue
 from flowctl.model.calls.approvals import ApprovalRequest
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.held_calls import HeldCall, HoldReason
@@ -24,15 +24,20 @@ from flowctl.model.cluster.alerts import Alert
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import SchedulerBeat, WorkerBeat
+from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.networks.flow import NetworkSpec, Task
+from flowctl.model.networks.library import LibraryEntry
 from flowctl.model.networks.schedule import Schedule
 from flowctl.model.states import CallStatus, WorkerStatus
-from flowctl.services.access import tokens
+from flowctl.services.access import secret_values, tokens
 from flowctl.services.calls import keyed_schedules
 from flowctl.services.networks import recipe_reading, recipes, sockets
 from flowctl.services.queues import queues
+from flowctl.state.db.rows import insert
+from flowctl.state.db.tables import RolloutRow
+from flowctl.state.db.traffic_tables import TrashRow
+from flowctl.state.db.value_tables import StoredValueRow
 from tests.support import approvals, stores
-from tests.support.advice import run_command
 from tests.support.screen import Home
 
 
@@ -72,11 +77,14 @@ MARKS = {
     "rotated": _numbered("rotated", 1),
     "held": _short_ids("held", 210),
     "lines": _numbered("line", 4100),
+    "trash": _numbered("wait", _OBJECTS),
+    "rollouts": _numbered("network", _OBJECTS),
     **{
         kind: _numbered(kind.removesuffix("s"), _OBJECTS)
         for kind in (
             *("processors", "networks", "agents", "schedulers", "alerts", "channels"),
             *("gates", "datums", "waits", "tokens", "secrets", "contexts"),
+            *("templates", "stores"),
         )
     },
 }
@@ -99,7 +107,7 @@ def fill(home: Home) -> None:
     home.apply({"network": "shop", "processors": _SHOP})
     for write in (
         *(_objects, _fleet, _access, _versions, _schedules, _approvals, _messages, _joins),
-        *(_failures, _family, _lines, _events, _changes),
+        *(_templates, _stores, _trash, _rollouts, _failures, _family, _lines, _events, _changes),
     ):
         home.clock.pass_by(1)
         write(home)
@@ -147,19 +155,56 @@ def _fleet(home: Home) -> None:
 
 
 def _access(home: Home) -> None:
+    control = home.control.for_user("cli")
     for name in MARKS["tokens"]:
-        tokens.add(home.control.for_user("cli"), name, Role.VIEWER)
+        tokens.add(control, name, Role.VIEWER)
 
-    lines = [
-        *(f"alerts set-channel {name}" for name in MARKS["channels"]),
-        *(f"secret set shop/{name}" for name in MARKS["secrets"]),
-        *(f"context add {name} --home {home.folder}" for name in MARKS["contexts"]),
+    for name in MARKS["secrets"]:
+        control.store.secrets.save(secret_values.encrypt(control, "shop", name, "value"))
+
+    for name in MARKS["channels"]:
+        stored_channels.set_channel(control, name, f"slack+https://127.0.0.1/{name}")
+
+    contexts = (f'[contexts.{name}]\nhome = "{home.folder}"\n' for name in MARKS["contexts"])
+    home.settings.paths.config.write_text("".join(contexts))
+
+
+def _templates(home: Home) -> None:
+    recipe = stores.shop()
+    for name in MARKS["templates"]:
+        entry = LibraryEntry(
+            name=name, version=0, description="", recipe=recipe, created_at=home.clock.now()
+        )
+        home.control.store.library.add(entry)
+
+
+def _stores(home: Home) -> None:
+    rows = [
+        {"id": call_id(name), "store": f"/{name}", "size": 1, "networks": "", "is_complete": True}
+        for name in MARKS["stores"]
     ]
-    for number, line in enumerate(lines):
-        address = io.TextIOWrapper(io.BytesIO(f"slack+https://127.0.0.1/{number}".encode()))
-        with patch("sys.stdin", address):
-            code, output = run_command(home.control.for_user("cli"), line.split())
-        assert code == 0, output
+    insert(home.control.store.values.database, StoredValueRow, rows)
+
+
+def _trash(home: Home) -> None:
+    place = {"at": home.clock.now(), "who": "ada@desk", "entry": 0}
+    rows = [
+        {"queue": trash_queue(origin, "0" * 8), "origin": origin, **place}
+        for origin in (f"shop.desk.{name}" for name in MARKS["trash"])
+    ]
+    insert(home.control.store.journal.database, TrashRow, rows)
+
+
+def _rollouts(home: Home) -> None:
+    """Write one for each of many networks: a network keeps only a few."""
+    rollouts = [
+        Rollout(
+            id=call_id(name), network=name, state=RolloutState.PROMOTED, share=10.0, version=2,
+            previous={"parse": 1}, started_at=at, ended_at=at,
+        )
+        for name, at in _moments(home, MARKS["rollouts"])
+    ]  # fmt: skip
+    insert(home.control.store.rollouts.database, RolloutRow, [*map(asdict, rollouts)])
 
 
 def _versions(home: Home) -> None:

@@ -1,51 +1,53 @@
 """No list poses as complete: it shows each item or says that it does not, and a search finds the rest.
 
-The lists are derived from the command tree, the cockpit's registry, the routes and the public classes.
+All tests share one filled cluster. `test_declarations.py` checks that `lists.py` has every list.
 """
 
 from __future__ import annotations
 
-import inspect
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from fnmatch import fnmatchcase
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import asdict
 from starlette.testclient import TestClient
+from textual import events
 
 from flowctl import App, client
 from flowctl.api.access import Limits
 from flowctl.api.application import application
-from flowctl.cli.app import COMMANDS
 from flowctl.client.session import ClientSession
 from flowctl.model.calls.run_queries import RunFilter
 from flowctl.model.calls.runs import RunStatus
-from flowctl.model.cluster.access import Role
+from flowctl.model.cluster.access import Account, Role
 from flowctl.output.render.basics import searches
-from flowctl.output.render.basics.kinds import KINDS, plural_of
-from flowctl.portable.tasks.app import Task
-from flowctl.portable.tasks.approvals import Approval
-from flowctl.portable.tasks.schedules import Schedules
+from flowctl.output.render.basics.kinds import plural_of
 from flowctl.services.access import tokens
 from flowctl.services.calls import activity
 from flowctl.services.calls.known_access import KnownAccess
+from flowctl.services.control import open_control
 from flowctl.services.logs import logs
 from flowctl.services.runs import run_list
+from flowctl.state.db.rows import insert
+from flowctl.state.db.tables import AccountRow
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.textview import TextView
 from flowctl.tui.core.view_history import ViewLocation
-from flowctl.tui.views import VIEW_TABS
 from tests.bounded_reads import lists, sources
 from tests.bounded_reads.lists import Listed, Shown
 from tests.bounded_reads.sources import MARKS
+from tests.servers.postgres import PostgresServer
 from tests.support import screen as screens
-from tests.support.advice import command_named, run_command
+from tests.support.accounts import OWNER, Team
+from tests.support.advice import run_command
 from tests.support.repositories import Repository
 from tests.support.screen import Home, Screen
+from tests.support.stores import NOON
 
 pytestmark = pytest.mark.slow
 
@@ -54,11 +56,6 @@ _CUT = re.compile(
     r"|\d more calls"
 )
 """The ways to say that items are missing."""
-_COMMANDS = {
-    **lists.COMMANDS,
-    **{f"ls {kind}": [listed] for kind, listed in lists.KINDS.items()},
-    **{f"show {kind}": listed for kind, listed in lists.DETAILS.items()},
-}
 _ROUTES = [
     *(listed for of_route in lists.ROUTES.values() for listed in of_route),
     *(Listed(one.source, f"/v1/{plural_of(kind)}", "") for kind, one in lists.KINDS.items()),
@@ -92,59 +89,6 @@ def _outside(source: str, text: str, notes: str) -> str:
     return missing[0] if missing[0] == marks[0] else missing[-1]
 
 
-# Everything is declared
-
-
-def _leaves(name: str, command: Any) -> Iterator[str]:
-    if name in ("ls", "show"):
-        yield from (f"{name} {kind}" for kind in KINDS)
-    elif not hasattr(command, "commands"):
-        yield name
-    for word, inner in getattr(command, "commands", {}).items():
-        yield from _leaves(f"{name} {word}", inner)
-
-
-def _commands() -> set[str]:
-    return {leaf for name in COMMANDS for leaf in _leaves(name, command_named(name))}
-
-
-def _routes() -> set[str]:
-    routes = application(ClientSession(screens.load({})), Limits(), KnownAccess())[0].routes
-    return {route.path for route in routes if "GET" in route.methods}
-
-
-def _methods() -> set[str]:
-    """Return the public methods that return a list."""
-    public = [getattr(client, name) for name in client.__all__]
-    return {
-        f"{kind.__name__}.{name}"
-        for kind in (*filter(inspect.isclass, public), App, Task, Approval, Schedules)
-        for name, method in inspect.getmembers(kind, inspect.isfunction)
-        if not name.startswith("_") and "list[" in method.__annotations__.get("return", "")
-    }
-
-
-@pytest.mark.parametrize(
-    ("derive", "declared", "others"),
-    [
-        (_commands, _COMMANDS, lists.OTHER_COMMANDS),
-        (lambda: {tab.name for tab in VIEW_TABS}, lists.TABS, lists.OTHER_TABS),
-        (_routes, lists.ROUTES, lists.OTHER_ROUTES),
-        (_methods, lists.METHODS, lists.OTHER_METHODS),
-    ],
-    ids=["commands", "tabs", "routes", "methods"],
-)
-def test_each_is_declared_once(
-    derive: Any, declared: Iterable[str], others: dict[str, str]
-) -> None:
-    present = derive()
-    patterns = [*declared, *(name.strip() for text in others.values() for name in text.split(","))]
-
-    undeclared = [name for name in present if sum(fnmatchcase(name, p) for p in patterns) != 1]
-    assert not undeclared, f"declare these once in lists.py: {sorted(undeclared)}"
-    assert [p for p in patterns if not any(fnmatchcase(name, p) for name in present)] == []
-
-
 # Shell
 
 
@@ -154,7 +98,7 @@ def _run(home: Home, *parts: str) -> str:
     return output
 
 
-@pytest.mark.parametrize(("name", "listed"), _cases(_COMMANDS))
+@pytest.mark.parametrize(("name", "listed"), _cases(lists.ALL_COMMANDS))
 def test_a_command(home: Home, name: str, listed: Listed) -> None:
     output = _run(home, name, listed.arguments)
     outside = _outside(listed.source, output, output)
@@ -163,7 +107,7 @@ def test_a_command(home: Home, name: str, listed: Listed) -> None:
         assert outside in _run(home, name, listed.arguments, listed.search, outside)
 
 
-@pytest.mark.parametrize(("name", "listed"), _cases(_COMMANDS))
+@pytest.mark.parametrize(("name", "listed"), _cases(lists.ALL_COMMANDS))
 def test_a_command_for_programs(home: Home, name: str, listed: Listed) -> None:
     output = _run(home, name, listed.arguments, "-o json")
     is_in_document = any(mark in output for mark in MARKS[listed.source])
@@ -174,7 +118,7 @@ def test_a_command_for_programs(home: Home, name: str, listed: Listed) -> None:
 
 @pytest.mark.parametrize(
     ("name", "listed"),
-    [case for case in _cases(_COMMANDS) if case.values[1].search == lists.FILTER],
+    [case for case in _cases(lists.ALL_COMMANDS) if case.values[1].search == lists.FILTER],
 )
 def test_a_search_that_ends_early_says_so(
     home: Home, name: str, listed: Listed, monkeypatch: pytest.MonkeyPatch
@@ -185,6 +129,24 @@ def test_a_search_that_ends_early_says_so(
     for mark in (marks[0], marks[-1]):
         output = _run(home, name, listed.arguments, lists.FILTER, mark)
         assert mark in output or "were searched" in output
+
+
+def test_all_accounts_are_listed(shared_postgres: PostgresServer, tmp_path: Path) -> None:
+    names = [f"listed{number:04}" for number in range(210)]
+    accounts = [
+        Account(name=name, role=Role.VIEWER, created_by="test", created_at=NOON) for name in names
+    ]
+
+    with closing(Team(shared_postgres)) as team:
+        # Without login roles, whose grants take long.
+        insert(team.owner.accounts.database, AccountRow, [*map(asdict, accounts)])
+
+        settings = screens.load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_STATE": team.url(OWNER)})
+        settings.paths.make()
+        with open_control(settings, name="test") as control:
+            _, output = run_command(control, ["user", "ls"])
+
+    assert [name for name in names if name not in output] == []
 
 
 # Cockpit
@@ -200,6 +162,13 @@ def _content(screen: Screen) -> str:
     return "\n".join(line.text for line in view.scroll.book.lines)
 
 
+async def _search(screen: Screen, text: str) -> None:
+    """Paste a text into the filter: each typed key would filter all rows again."""
+    await screen.press("slash")
+    screen.app.post_message(events.Paste(text))
+    await screen.until_shows(text)
+
+
 @pytest.mark.parametrize(("name", "shown"), _cases(lists.TABS))
 def test_a_tab(home: Home, name: str, shown: Shown) -> None:
     async def play(screen: Screen) -> None:
@@ -209,7 +178,7 @@ def test_a_tab(home: Home, name: str, shown: Shown) -> None:
         outside = _outside(shown.source, content, screen.heading if shown.is_searched else content)
 
         if shown.is_searched:
-            await screen.type(f"/{outside}")
+            await _search(screen, outside)
             await screen.press("enter", *(["&"] if name == "logs" else []))
             await screen.until(lambda: outside in _content(screen), f"{outside} is found")
 
@@ -218,7 +187,7 @@ def test_a_tab(home: Home, name: str, shown: Shown) -> None:
 
 def test_the_filter_of_the_overview_says_what_it_has_not_searched(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.type("/nonesuch")
+        await _search(screen, "nonesuch")
         outlines = screen.main_screen.view.outlines
         for name in ("networks", "hosts"):
             (item,) = outlines[name].links

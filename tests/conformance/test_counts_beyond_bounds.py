@@ -11,6 +11,7 @@ from flowctl.model.calls.calls import Event
 from flowctl.model.calls.held_calls import HeldQuery
 from flowctl.model.calls.messages import Failure
 from flowctl.model.cluster.rollouts import Rollout
+from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
 from flowctl.state.calls import recent_failures
 from flowctl.state.calls.settlements import Repair, Settlement
@@ -18,7 +19,7 @@ from flowctl.state.db.rows import insert
 from flowctl.state.db.tables import RolloutRow
 from flowctl.state.store import Store
 from tests.support import approvals
-from tests.support.stores import NOON, finished_commit, ids
+from tests.support.stores import NOON, apply, finished_commit, ids
 
 
 def _record(store: Store, outputs: list[str], status: CallStatus = CallStatus.FINISHED) -> None:
@@ -130,6 +131,8 @@ def test_a_rollout_that_has_just_ended_is_found_behind_those_that_began_later(st
         Rollout(id=name, network=name, share=10, version=2, previous={}, started_at=a, ended_at=b)
         for name, (a, b) in times.items()
     ]
+    for name in times:
+        apply(store, NetworkSpec(name=name))
     insert(store.rollouts.database, RolloutRow, [*map(asdict, rollouts)])
 
     assert [rollout.id for rollout in store.rollouts.ended_since(NOON)] == ["slow"]
