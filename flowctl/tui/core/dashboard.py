@@ -310,10 +310,10 @@ class Dashboard(View):
         self.focused_name, self._recent, self.enlarged = memory.get("tiles", ("", [], False))
 
     def on_mouse_down(self, event: events.MouseDown) -> None:
-        """Focus the tile or the tab under the pointer."""
+        """Focus the tile or the tab under the pointer, if keys can move the focus back."""
         x, y = event.screen_offset - self.region.offset
         for tile, region in self.shown.items():
-            if region.contains(x, y):
+            if region.contains(x, y) and "dashboard" in self.scopes:
                 self.focus_tile(self._tab_at(tile, x - region.x - 3) if y == region.y else tile)
 
     def _tab_at(self, tile: Tile, x: int) -> Tile:

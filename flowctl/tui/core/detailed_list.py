@@ -66,22 +66,24 @@ class DetailedList(ListView, Dashboard):
 
     @abstractmethod
     def panels(self) -> Sequence[RowPanel]:
-        """Return three or four panels; the first has the most room, and the fourth shares it."""
+        """Return one, three or four panels; the first has most room, and the fourth shares it."""
 
     def table_rows(self) -> int:
         """Return the rows of the first panel if it is a table, which needs the whole width."""
         return 0
 
     def place_tiles(self, area: Region) -> Mapping[Tile, Region]:
-        """Give the list the lines that it needs, up to two fifths, and the panels the rest."""
-        listed, first, second, third, *fourth = self.tiles
-        needed = max(_LEAST_LIST, min(len(self.grid.rows) + 3, area.height * 2 // 5))
+        """Give the list the lines that it needs, up to its share, and the panels the rest."""
+        listed, first, *others = self.tiles
+        share = area.height * (2 if others else 3) // 5
+        needed = max(_LEAST_LIST, min(len(self.grid.rows) + 3, share))
         top, rest = rows(area, needed, 1.0)
         if self.has_neighbour or not self.grid.rows or rest.height < _LEAST_PANEL:
             return {listed: area}
-        if rest.height < 2 * _LEAST_PANEL:
+        if rest.height < 2 * _LEAST_PANEL or not others:
             return {listed: top, **dict.fromkeys(self._panels, rest)}
 
+        second, third, *fourth = others
         if area.width >= _WIDE and not self.table_rows():
             large, small = columns(rest, 1.2, 1.0)
             large, below = rows(large, 1.3, 1.0) if fourth else (large, large)

@@ -7,24 +7,19 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from flowctl.model.calls.approvals import Verdict
+from flowctl.model.calls.approvals import Approval, Verdict
 from flowctl.output.presenters import wording
 from flowctl.output.presenters.approvals import Inbox, read_inbox
-from flowctl.output.render.basics.lines import Line, line
-from flowctl.output.render.basics.listing import board
-from flowctl.output.render.basics.tones import Tone
+from flowctl.output.render.basics.lines import Line
+from flowctl.output.render.basics.listing import Row, board
 from flowctl.output.render.calls.approvals import preview_lines
 from flowctl.services.calls import approvals
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.tui.core.actions import Action, Effect, change, command
 from flowctl.tui.core.background_reads import Read
-from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.detailed_list import DetailedList, RowPanel
 from flowctl.tui.core.targets import Target
-from flowctl.tui.widgets.grid import Grid
-
-_LEAST_HEIGHT = 8
-"""Rows that the list and a value need together."""
 
 
 def _decision(verb: str, key: str, verdict: Verdict) -> Action:
@@ -39,33 +34,12 @@ def _decision(verb: str, key: str, verdict: Verdict) -> Action:
     return change(f"approval.{verb}", key, f"{verb} the call, with a comment", Danger.MILD, effect)
 
 
-class _InboxGrid(Grid):
-    """The rows take at most half of the height; the rest shows the value of the selected call."""
-
-    inbox: Inbox | None = None
-
-    @property
-    def page(self) -> int:
-        """The number of rows that fit."""
-        whole = super().page
-        return min(len(self.rows), whole // 2) if self.rows and whole >= _LEAST_HEIGHT else whole
-
-    def paint(self, lines: Sequence[Line]) -> None:
-        """Show the rows, and the value below them."""
-        width, height = self.size
-        row = self.row
-        room = height - len(lines) - 1
-        if not (row and self.inbox and room > 2):
-            super().paint(lines)
-            return
-        approval = next(waiting for waiting in self.inbox.approvals if waiting.id == row.name)
-        refusal = self.inbox.refusals.get(approval.network, "")
-        preview = preview_lines(approval, refusal, width - 2, room)
-        rule = line(("─" * (width - 1), Tone.FRAME))
-        super().paint([*lines, *(line(" ", *text.spans) for text in (rule, *preview))])
+def _value_lines(value: tuple[Approval, str], width: int, height: int) -> list[Line]:
+    approval, refusal = value
+    return preview_lines(approval, refusal, width, height)
 
 
-class Approvals(ListView):
+class Approvals(DetailedList):
     """A row for each call, oldest first."""
 
     empty_text = "no call waits for a decision; `app.approval(...)` or `type: approval` holds calls"
@@ -79,11 +53,18 @@ class Approvals(ListView):
             _decision("reject", "X", Verdict.REJECTED),
         )
 
-    grid: _InboxGrid
+    def panels(self) -> Sequence[RowPanel]:
+        """Return the value of the selected call, with whether the user may decide."""
+        return (RowPanel("value", self._value_reader, _value_lines),)
 
-    def make_grid(self) -> Grid:
-        """Create the list with its preview."""
-        return _InboxGrid()
+    def _value_reader(self, row: Row) -> Read:
+        inbox: Inbox = self.reading.value
+        approval = next(waiting for waiting in inbox.approvals if waiting.id == row.name)
+        refusal = inbox.refusals.get(approval.network, "")
+        if self.main_screen.cockpit.readonly:
+            refusal = "the cockpit is read-only"
+
+        return lambda _control: (approval, refusal)
 
     def reader(self) -> Read:
         """Read the oldest calls."""
@@ -97,9 +78,4 @@ class Approvals(ListView):
 
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the calls."""
-        inbox: Inbox = value
-        if self.main_screen.cockpit.readonly:
-            refusals = {waiting.network: "the cockpit is read-only" for waiting in inbox.approvals}
-            inbox = inbox._replace(refusals=refusals)
-        self.grid.inbox = inbox
-        super().show(board(inbox.table), stale=stale)
+        super().show(board(value.table), stale=stale)

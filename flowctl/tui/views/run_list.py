@@ -8,7 +8,7 @@ Other terms are compared with the cells of the rows.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
@@ -16,7 +16,6 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from msgspec import structs
-from textual.widget import Widget
 
 from flowctl.base.text.formatting import one_line, plural, printable
 from flowctl.errors import FlowError, InvalidInput, NotFound, Refused
@@ -52,12 +51,12 @@ from flowctl.services.runs import run_calls, run_cancellations, run_list
 from flowctl.tui.core.actions import Action, Binder, Effect, Group, change, command, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.confirmation import sentence, warning_lines
+from flowctl.tui.core.detailed_list import DetailedList, RowPanel
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.selector_terms import split_selectors
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.views.calls import retry_all
-from flowctl.tui.widgets.canvas import Canvas
 
 ROWS = 200
 _DATABASE_TERM = re.compile(r"(?<!\S)(status=|waits=|task=|age<|age>)(\S*)")
@@ -75,7 +74,6 @@ _PRESETS = {
     "failed": "status=failed",
     "open": "status=open",
 }
-_SUMMARY_ROWS = 18
 _ROOMY = 100
 _SHORTEST_ID = 6
 _MAX_PREVIEWED = 5
@@ -218,9 +216,7 @@ class _Reading(NamedTuple):
 
     board: Board
     runs: Mapping[str, ListedRun]
-    inputs: run_lists.Inputs
     names: Mapping[Address, str]
-    at: datetime
     note: str
     """Why runs may be missing, beside the cuts of the board."""
     queued: str
@@ -337,23 +333,18 @@ class _RowSearch:
         return replace(listed, rows=tuple(rows))
 
 
-class Runs(ListView):
+class Runs(DetailedList):
     """A row for each run, newest first."""
-
-    DEFAULT_CSS = "Runs > .summary { layer: content; height: 0; margin: 0 2 1 2; }"
 
     empty_text = "no runs on record; `flowctl send TASK` starts one"
     kind = "run"
+    scopes = ListView.scopes  # Tab chooses the preset, so the panel never has the focus
     takes_selectors = True
     first_hints = ("run.approve", "run.retry", "look.open", "runs.preset", "prompt.filter")
     filter_hint = "b2  status=failed  waits=approval  tag=order=7  task=price  age>1h"
     period = 2.0
-
-    def __init__(self, location: ViewLocation) -> None:
-        super().__init__(location)
-        self._summary_panel = Canvas().add_class("summary")
-        self._width = 0
-        self._longest_summary = 6
+    _width = 0
+    """The width for which the columns were chosen."""
 
     @staticmethod
     def actions() -> tuple[Action, ...]:
@@ -399,10 +390,24 @@ class Runs(ListView):
         has_own = "find" in self.main_screen.cockpit.user_config.layouts.looks
         return "find" if has_own and self.selectors().tags else self.view_name
 
-    def compose(self) -> Iterator[Widget]:
-        """Add the summary."""
-        yield from super().compose()
-        yield self._summary_panel
+    def panels(self) -> Sequence[RowPanel]:
+        """Return the summary of the selected run."""
+        return (RowPanel("summary", self._summary_reader, self._summary_lines, every=1),)
+
+    def _summary_reader(self, row: Row) -> Read:
+        reading: _Reading = self.reading.value
+        run = reading.runs[row.name]
+
+        def read(control: Control) -> list[Line]:
+            inputs = run_list.inputs(control, run_lists.calls_with_inputs(run))
+            return run_lists.summary_lines(run, inputs, reading.names, control.clock.now())
+
+        return read
+
+    def _summary_lines(self, summary: Sequence[Line], width: int, height: int) -> list[Line]:
+        reading: _Reading = self.reading.value
+        queued = [text_line((reading.queued, Tone.NOTE))] if reading.queued else []
+        return run_lists.fitted([*queued, *summary], width, height)
 
     def _database_terms(self) -> list[tuple[str, str]]:
         return [
@@ -417,7 +422,7 @@ class Runs(ListView):
         return rest if re.fullmatch(rf"\w\S{{0,{MAX_TERM - 1}}}", rest) else ""
 
     def reader(self) -> Read:
-        """Read the runs, and the inputs for their summaries."""
+        """Read the runs."""
         base = CallFilter(network=self.selection().network)
         selectors = self.selectors()
         terms = self._database_terms()
@@ -442,22 +447,15 @@ class Runs(ListView):
                 note = sentence(error)
 
             runs, table = search.select(control, page, run_filter, matching)
-            call_ids = [call_id for run in runs for call_id in run_lists.calls_with_inputs(run)]
-            return _Reading(
-                search.board(table),
-                {run.id: run for run in runs},
-                run_list.inputs(control, call_ids),
-                names,
-                now,
-                note,
-                page.queued,
-            )
+            by_id = {run.id: run for run in runs}
+            return _Reading(search.board(table), by_id, names, note, page.queued)
 
         return read
 
     def show(self, value: Any, *, stale: bool) -> None:
-        """Show the rows."""
+        """Show the rows, and the note about queued runs."""
         super().show(value.board, stale=stale)
+        self.draw_panels()
 
     def on_resize(self) -> None:
         """Choose the columns for the new width."""
@@ -521,8 +519,9 @@ class Runs(ListView):
             for name in _PRESETS
         ]
         reading: _Reading | None = self.reading.value
-        if reading and reading.note and reading.runs:
-            notes.append(Span(f"  {reading.note}", Tone.DIM))
+        if reading and reading.runs:
+            queued = "" if len(self.shown) > 1 else reading.queued  # else the panel has it
+            notes += [Span(f"  {note}", Tone.DIM) for note in (reading.note, queued) if note]
         return [title, *presets, *notes]
 
     def empty_reason(self) -> str:
@@ -540,29 +539,6 @@ class Runs(ListView):
         if reading and self.grid.board.cuts:
             return f"{super().unlisted()}; status= or age> in the filter lists them"
         return (reading.note or reading.queued) if reading else ""
-
-    def paint_frame(self) -> None:
-        """Summarize the selected run below the list."""
-        if self._summary_panel.is_attached:
-            width, height = self.size
-            summary = self._summary(width - 4)
-            # It never shrinks, so that the rows keep their places while the cursor moves.
-            self._longest_summary = max(self._longest_summary, len(summary))
-            spare = min(height - len(self.grid.rows) - 5, _SUMMARY_ROWS)
-            room = max(min(height // 3, self._longest_summary), spare)
-            lines = run_lists.fitted(summary, width - 4, room)
-            self._summary_panel.styles.height = room if lines else 0
-            self._summary_panel.paint(lines)
-        super().paint_frame()
-
-    def _summary(self, width: int) -> list[Line]:
-        reading: _Reading | None = self.reading.value
-        row = self.grid.row
-        if not (reading and row and (run := reading.runs.get(row.name))):
-            return []
-        lines = run_lists.summary_lines(run, reading.inputs, reading.names, reading.at)
-        queued = [text_line((reading.queued, Tone.NOTE))] if reading.queued else []
-        return [*queued, text_line(("─" * width, Tone.FRAME)), *lines]
 
     def command(self) -> str:
         """Return the listing as a command."""

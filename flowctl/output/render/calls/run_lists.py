@@ -196,10 +196,10 @@ def labelled(label: str, *pieces: str | tuple[str, Tone]) -> Line:
 
 
 def fitted(lines: Sequence[Line], width: int, room: int) -> list[Line]:
-    """Return a summary in `room` rows: long lines are wrapped while rows are left, and else cut."""
+    """Return a summary whose long lines are wrapped while `room` has rows left, and else cut."""
     spare = room - len(lines)
     rows = []
-    for whole in lines[:room]:
+    for whole in lines:
         row = whole
         for _ in range(_MOST_WRAPS):
             if spare <= 0 or size(row.text) <= width or width <= 2 * _LABEL:
