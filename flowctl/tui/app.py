@@ -32,7 +32,7 @@ from flowctl.tui.core.messages import Notice
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.main_screen import MainScreen
 from flowctl.tui.registry import registry
-from flowctl.tui.views import VIEW_TABS
+from flowctl.tui.views.all_views import VIEW_TABS
 from flowctl.tui.widgets.textual_internals import filter_controls, use_keyboard
 from flowctl.tui.widgets.themes import THEMES, choose, is_plain
 

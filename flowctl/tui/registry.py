@@ -31,7 +31,8 @@ from flowctl.tui.core.textview import SearchableView
 from flowctl.tui.core.view import View, look, moves, opens, switch
 from flowctl.tui.core.view_tabs import ViewTab
 from flowctl.tui.main_screen import MainScreen
-from flowctl.tui.views import VIEW_TABS, schedules, versions
+from flowctl.tui.views import schedules, versions
+from flowctl.tui.views.all_views import VIEW_TABS
 
 _commands = Binder(CommandLine, Group.GLOBAL)
 _navigation = Binder(Navigation, Group.GLOBAL)

@@ -38,7 +38,7 @@ from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.textview import TextView
 from flowctl.tui.core.view_history import ViewLocation
-from flowctl.tui.views import VIEW_TABS
+from flowctl.tui.views.all_views import VIEW_TABS
 from tests.bounded_reads import lists, sources
 from tests.bounded_reads.lists import Listed, Shown
 from tests.bounded_reads.sources import MARKS

@@ -40,7 +40,7 @@ async def open_errors(screen: Screen) -> None:
 
     screen.main_screen.command_line.run("errors")
     await screen.until(has_group, "the row of the three failures")
-    await screen.until_shows("3 failures")
+    await screen.until_shows("3 errors, 6 calls")
 
 
 @pytest.mark.slow
@@ -48,9 +48,10 @@ def test_failures_are_grouped_and_opened(failed: Home) -> None:
     async def play(screen: Screen) -> None:
         await open_errors(screen)
         await screen.press("/", *"KeyError", "enter", "enter")
+        await screen.until(lambda: screen.main_screen.view.view_name == "calls", "the calls")
         await screen.until_shows("3 calls")
         await screen.press("escape")
-        await screen.until_shows("1 of 3 errors")
+        await screen.until_shows("1 of 3 errors, 3 calls")
         assert "/KeyError" in screen.heading
         await screen.press("escape", "/", *"mail", "enter", "enter")
         await screen.until_shows("1 message")

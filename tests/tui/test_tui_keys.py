@@ -14,7 +14,7 @@ from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_tabs import ViewTab
 from flowctl.tui.registry import registry
-from flowctl.tui.views import VIEW_TABS
+from flowctl.tui.views.all_views import VIEW_TABS
 from tests.support.screen import Home, Screen
 
 REGISTRY = registry()

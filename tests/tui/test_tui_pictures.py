@@ -15,7 +15,7 @@ import pytest
 from flowctl.model.cluster.alerts import Alert
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.core.view_history import RENAMED, History, ViewLocation
-from flowctl.tui.views import VIEW_TABS
+from flowctl.tui.views.all_views import VIEW_TABS
 from tests.screens import complete_picture, picture
 from tests.support import sample_cluster, screen
 from tests.support.editors import save_in_editor

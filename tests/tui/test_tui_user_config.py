@@ -12,7 +12,7 @@ from flowctl.tui.app import CockpitOptions
 from flowctl.tui.commands import user_config
 from flowctl.tui.core.actions import Group
 from flowctl.tui.registry import registry
-from flowctl.tui.views import VIEW_TABS
+from flowctl.tui.views.all_views import VIEW_TABS
 from tests.support.screen import Home, Screen
 
 

@@ -4,15 +4,18 @@
 """
 
 import json
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
+import flowctl
 from flowctl.tui.commands import commands, user_config
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.registry import registry
-from flowctl.tui.views import VIEW_TABS
+from flowctl.tui.views.all_views import VIEW_TABS
 from tests.support import sample_cluster
 from tests.support.screen import Home, Screen
 
@@ -129,3 +132,17 @@ def test_the_charts_of_an_object_are_a_page_of_the_monitor(home: Home) -> None:
         await screen.until_shows("p99")
 
     home.play(play, size=(120, 40))
+
+
+@pytest.mark.slow
+def test_a_view_of_a_feature_can_be_imported_first() -> None:
+    root = Path(flowctl.__file__).parent
+    users = [
+        ".".join(file.relative_to(root.parent).with_suffix("").parts)
+        for file in root.glob("features/*/views/*.py")
+        if "flowctl.tui.views" in file.read_text()
+    ]
+
+    assert users
+    for module in users:
+        subprocess.run([sys.executable, "-c", f"import {module}"], check=True)

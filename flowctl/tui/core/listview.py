@@ -63,8 +63,8 @@ class ListView(View):
     """A live list of the objects of one kind."""
 
     kind = ""
-    nouns: ClassVar[str] = ""
-    """The plural for its rows, if that is not its name."""
+    noun: ClassVar[str] = ""
+    """What a row is called, if its kind or the name of its tab would mislead."""
     scopes = frozenset({"list", "object", "pick"})
     keeps_data = True
     empty_text = ""
@@ -254,7 +254,11 @@ class ListView(View):
     def unlisted(self) -> str:
         """Return which objects may match beyond those that were read; empty if none."""
         part = self._part()
-        return f"{self.nouns or self.view_name} beyond {part}" if part else ""
+        return f"{self._nouns} beyond {part}" if part else ""
+
+    @property
+    def _nouns(self) -> str:
+        return f"{self.noun}s" if self.noun else self.view_name
 
     def _part(self) -> str:
         """Return which objects were read, such as `the newest 200`; empty if all."""
@@ -270,7 +274,7 @@ class ListView(View):
         """Return why nothing is listed."""
         grid = self.grid
         read = grid.board.searched or len(grid.board.rows)
-        hidden = plural(read, self.main_screen.words.of(self.kind))
+        hidden = plural(read, self.main_screen.words.of(self.noun or self.kind))
         if grid.filter.note:
             return f"{grid.filter.note}; `Esc` clears the filter"
         if self._part() and (grid.filter.text or grid.faults):
@@ -320,13 +324,13 @@ class ListView(View):
         """Return how many objects are shown, and of which part of them."""
         listed = self.grid.board
         words = self.main_screen.words
-        nouns = words.of(self.nouns or self.view_name)
+        nouns = words.of(self._nouns)
         shown = len(self.grid.rows)
         has_reached_limit = any(cut.is_limit for cut in listed.cuts)
         read = len(listed.rows) if has_reached_limit else listed.searched or len(listed.rows)
         if not (part := self._part()):
             return (
-                plural(read, words.of(self.kind))
+                plural(read, words.of(self.noun or self.kind))
                 if read == shown
                 else f"{shown:,} of {read:,} {nouns}"
             )

@@ -118,7 +118,7 @@ class Messages(ListView):
 
     empty_text = "no messages"
     kind = "message"
-    nouns = "messages"
+    noun = "message"
     period = 0.0
 
     @staticmethod

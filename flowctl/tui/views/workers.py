@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from flowctl.output.presenters.kinds import page
-from flowctl.output.render.basics.listing import Board, board
+from flowctl.output.render.basics.listing import Board
 from flowctl.services.cluster import health, processors
 from flowctl.services.control import Control
 from flowctl.tui.core.background_reads import Read
@@ -22,12 +21,11 @@ class Workers(ListView):
 
     def reader(self) -> Read:
         """Read the workers, and the state of a processor without any."""
-        kind = self.kind
-        which = self.selection()
+        read_workers = super().reader()
         about = self.location.about
 
         def read(control: Control) -> Board:
-            listed = board(page(control, kind, which))
+            listed: Board = read_workers(control)
             if listed.rows or about is None or about.kind != "processor":
                 return listed
             standing = health.check_desired(processors.find(control, about.address))

@@ -180,6 +180,7 @@ class Failures(DetailedList):
 
     empty_text = "no failures to repair; those that compositions have caught are in their runs"
     kind = "failure"
+    noun = "error"
     shell_command = "errors"
     period = 2.0
     takes_selectors = True
@@ -204,7 +205,7 @@ class Failures(DetailedList):
         return CHANGES
 
     def reader(self) -> Read:
-        """Sum the newest failures."""
+        """Sum the failures."""
         selected = self.selection()
         explained = self._explanations.of
         selectors = self.selectors()
@@ -238,6 +239,12 @@ class Failures(DetailedList):
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the rows."""
         super().show(value.board, stale=stale)
+
+    def count_text(self) -> str:
+        """Return the number of the shown errors, and that of their calls."""
+        errors = super().count_text()
+        shown = [self.row_target(row) for row in self.grid.rows]
+        return f"{errors}, {_all_calls(shown)}" if shown else errors
 
     def _latest(self) -> Call | None:
         """Return the latest call of the selected error."""
