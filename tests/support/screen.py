@@ -201,10 +201,10 @@ class Home:
 
 
 @contextlib.contextmanager
-def home(folder: Path) -> Iterator[Home]:
+def home(folder: Path, **environ: str) -> Iterator[Home]:
     """Make a state and a broker in a folder."""
     clock = StillClock()
-    settings = load({"FLOWCTL_HOME": str(folder)})
+    settings = load({"FLOWCTL_HOME": str(folder), **environ})
     settings.paths.make()
     with open_control(settings, name="test", clock=clock) as control:
         migrate(control.store)

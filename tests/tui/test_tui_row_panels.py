@@ -1,10 +1,12 @@
-"""The panels below the lists of tasks, errors, queues and hosts follow the cursor without a key."""
+"""The panels below lists follow the cursor without a key."""
 
 import re
 from datetime import timedelta
+from pathlib import Path
 
 import pytest
 
+from flowctl.broker.base import Delivery
 from flowctl.features.monitoring.rules import task_usage
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure, SendOptions
@@ -13,11 +15,14 @@ from flowctl.model.cluster.fleet import CallReport, ExecutorReport
 from flowctl.model.cluster.journal import Difference, Entry
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import Sample, WorkerBeat
+from flowctl.model.ids import new_id
 from flowctl.model.states import CallStatus, WorkerStatus
 from flowctl.services.calls import calls
 from flowctl.services.queues import backlog_tags, queues
-from tests.support import stores
-from tests.support.screen import Home, Screen
+from tests.support import approvals, stores
+from tests.support.cluster import until
+from tests.support.screen import Home, Screen, shop
+from tests.support.screen import home as open_home
 
 pytestmark = pytest.mark.slow
 SIZES = pytest.mark.parametrize("size", [(80, 24), (150, 44)])
@@ -205,3 +210,76 @@ def test_an_error_shows_the_releases_of_its_task_and_no_cache_folder(failed: Hom
         await screen.until_shows("shop@1↑")
 
     failed.play(play, size=(150, 44))
+
+
+def test_the_selected_approval_and_run_are_shown_in_a_panel(home: Home) -> None:
+    network = stores.shop(processors=(stores.processor("review", "order"),), plugs=())
+    stores.apply(home.control.store, network)
+    values = {"a" * 32: b'"tea"', "b" * 32: b'"yacht"'}
+    home.control.store.traffic.approvals.arrive(
+        [approvals.request(id_, value, run_id=id_) for id_, value in values.items()]
+    )
+
+    async def play(screen: Screen) -> None:
+        def panel() -> str:
+            return "".join(line.text for line in screen.main_screen.view.tiles[1].body.lines)
+
+        for view in ("approvals", "runs"):
+            screen.main_screen.command_line.run(view)
+            await screen.until_shows(f"[2 {view}]")
+            await screen.until(panel, "the panel")
+            first, second = ("tea", "yacht") if "tea" in panel() else ("yacht", "tea")
+            assert first in panel()
+
+            await screen.press("j")
+            assert first not in panel()
+            await screen.until(lambda value=second: value in panel(), "the other value")
+
+    home.play(play, size=(80, 24))
+
+
+def test_watching_delivers_no_message(tmp_path: Path, rabbit_url: str) -> None:
+    """RabbitMQ counts a message that was read and returned as delivered."""
+    network = f"n{new_id()[-8:]}"
+    queue = f"{network}.parse.do"
+    received: list[Delivery] = []
+
+    async def play(screen: Screen) -> None:
+        def has_read() -> bool:
+            feeds = getattr(screen.main_screen.view, "_feeds", {})
+            return screen.main_screen.view.answered and all(f.is_known for f in feeds.values())
+
+        for command, text in (
+            ("tasks", "parse.do"),
+            ("runs", "KeyError"),
+            ("errors", "KeyError"),
+            ("queues /dead", "what they share"),
+            ("queues /!dead", "no tags on record"),
+            (f"describe queue/{queue}", "held calls"),
+        ):
+            screen.main_screen.command_line.run(command)
+            await screen.until_shows(text)
+            await screen.until(has_read, f"the panels of {command}")
+
+    with open_home(tmp_path, FLOWCTL_BROKER=rabbit_url) as home:
+        home.apply({**shop(["parse"]), "network": network})
+        store = home.control.store
+        queues.declare(home.control, queues.specs_of(store.flows.sockets(), store.flows.plugs()))
+        failed = stores.finished_commit(
+            "f" * 32, run_id="f" * 32, network=network, socket="parse.do",
+            status=CallStatus.FAILED, failure=Failure(type="KeyError", message="mug"),
+        )  # fmt: skip
+        store.traffic.recorder.commit([failed])
+        broker = home.control.broker
+        broker.publish(
+            [stores.outgoing("e" * 32, queue), stores.outgoing("f" * 32, f"{queue}.dead")]
+        )
+        until(lambda: sum(row.total for row in queues.list_queues(home.control)) == 2, "the depths")
+
+        home.play(play, size=(150, 44))
+
+        broker.consume([queue, f"{queue}.dead"], prefetch=2, on_delivery=received.extend)
+        until(lambda: len(received) == 2, "both are delivered")
+        broker.delete_all(queues.every_queue(home.control))
+
+    assert [(one.redelivered, one.deliveries) for one in received] == [(False, 0)] * 2

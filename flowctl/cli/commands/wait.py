@@ -189,7 +189,7 @@ def _ready(control: Control, kind: str, name: str) -> waiting.ConditionState:
     if kind == "call":
         return _check_done(control, kind, name)
 
-    document = kinds.sheet(control, kind, name).document
+    document = kinds.polled_sheet(control, kind, name).document
     status = str(document.get("status", "running"))
     state = waiting.ConditionState(status == "running", f"{kind} {name} is {status}")
 
@@ -207,7 +207,7 @@ def _exists(
     control: Control, kind: str, name: str, *, should_exist: bool
 ) -> waiting.ConditionState:
     try:
-        kinds.sheet(control, kind, name)
+        kinds.polled_sheet(control, kind, name)
     except NotFound as error:
         return waiting.ConditionState(
             not should_exist, error.message if should_exist else f"{kind} {name} does not exist"

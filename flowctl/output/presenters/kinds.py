@@ -76,6 +76,12 @@ def sheet(control: Control, kind: str, name: str) -> Sheet:
     return wording.sheet(control, _page_of(kind).sheet(control, name))
 
 
+def polled_sheet(control: Control, kind: str, name: str) -> Sheet:
+    """Return a `sheet` without messages: RabbitMQ counts each read of one as a failed delivery."""
+    of_kind = _page_of(kind)
+    return wording.sheet(control, (of_kind.polled_sheet or of_kind.sheet)(control, name))
+
+
 def names(control: Control, kind: str) -> list[str]:
     """Return the names of all objects of a kind, for completion."""
     full_names = list(page(control, kind, Selection(rows=200)).names)

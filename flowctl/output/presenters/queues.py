@@ -71,7 +71,7 @@ def _all_messages(control: Control, queue: QueueName) -> Iterator[Sequence[Messa
     return (hidden_messages.shown(control, queue, page) for page in queues.browse(control, queue))
 
 
-def _queue(control: Control, name: str) -> Sheet:
+def _queue(control: Control, name: str, *, with_messages: bool = True) -> Sheet:
     now = control.clock.now()
     full = queues.find(control, name)
     rows = [listed for listed in queues.list_queues(control) if listed.name == full]
@@ -84,7 +84,7 @@ def _queue(control: Control, name: str) -> Sheet:
 
     oldest: tuple[tuple[str, Table], ...] = ()
     with suppress(Denied):  # everyone may see the length of a queue
-        if row.total:
+        if row.total and with_messages:
             first = queues.oldest(control, full, 10).referring_to(f"flowctl queue peek {full}")
             view = partial(traffic_views.messages, now=now)
             oldest = (("Oldest messages", bounded_table(first, view)),)
@@ -95,6 +95,6 @@ def _queue(control: Control, name: str) -> Sheet:
 
 
 PAGES = {
-    "queue": Page(_queues, _queue),
+    "queue": Page(_queues, _queue, polled_sheet=partial(_queue, with_messages=False)),
 }
 """Read by `kinds.py`, which imports this module by its name."""

@@ -46,3 +46,5 @@ class Page(NamedTuple):
     """The complete listing in pages, if the number of objects is unlimited."""
     search: Callable[[Control, Selection, RowFilter], Table] | None = None
     """The matching rows, if the number of objects is unlimited."""
+    polled_sheet: Callable[[Control, str], Sheet] | None = None
+    """The details without what must not be read periodically, if there is any such part."""

@@ -163,6 +163,12 @@ class DetailedList(ListView, Dashboard):
             for reader in {panel.reader for panel in visible}:
                 self._feeds[reader].poll(self, self._selected.document, ticks=ticks)
 
+    def do_refresh(self) -> None:
+        """Read the list again, and then the panels."""
+        super().do_refresh()
+        for feed in self._feeds.values():
+            feed.expire()
+
     def clear(self) -> bool:
         """Show all panels again, or else drop the filter or the marks."""
         return Dashboard.clear(self) or super().clear()

@@ -163,8 +163,8 @@ class ListView(View):
             self.read_later()
 
     def show(self, value: Any, *, stale: bool) -> None:
-        """Show the rows with the configured columns."""
-        laid_out = self._apply_layout(value)
+        """Show the rows of a `Board`, or of a reading that has one, with the configured columns."""
+        laid_out = self._apply_layout(value if isinstance(value, Board) else value.board)
         if self.grid.filter.text:
             # The names in a filter refer to columns and labels, which come with the rows.
             self.grid.filter = self.parse_filter(self.grid.filter.text, laid_out)

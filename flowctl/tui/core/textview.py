@@ -67,13 +67,10 @@ class TextView(SearchableView):
     """Lines about one object. Readers return lines."""
 
     period = 2.0
-    wraps = False
-    """Whether long lines are wrapped at first."""
 
     def __init__(self, location: ViewLocation) -> None:
         super().__init__(location)
         self.body = self.pager = Pager()
-        self.pager.wrap = self.wraps
 
     def lines(self, value: Any) -> Sequence[Line]:
         """Return the data as lines."""
@@ -104,7 +101,7 @@ class TextView(SearchableView):
     def recall(self, memory: Mapping[str, Any]) -> None:
         """Restore a state returned by `memory`."""
         self.pager.top = memory.get("top", 0)
-        self.pager.wrap = memory.get("wrap", self.wraps)
+        self.pager.wrap = memory.get("wrap", self.pager.wrap)
 
     def search(self, text: str) -> None:
         """Highlight matches and go to the next one."""

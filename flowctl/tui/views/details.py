@@ -15,7 +15,7 @@ from flowctl.model.calls.messages import Failure, Message
 from flowctl.model.cuts import titled
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords
-from flowctl.output.presenters.kinds import sheet
+from flowctl.output.presenters.kinds import polled_sheet
 from flowctl.output.render.basics import lines as text
 from flowctl.output.render.basics.boxes import beside, fit
 from flowctl.output.render.basics.lines import Line, Span
@@ -57,7 +57,7 @@ class Describe(TextView):
         super().__init__(location)
         self._is_yaml = location.view == "yaml"
         self._about = _about(self)
-        self.wraps = self.pager.wrap = self._about.kind in PAGED and not self._is_yaml
+        self.pager.wrap = self._about.kind in PAGED and not self._is_yaml
 
         if self._about.kind == "message":
             self.period = 0.0  # reading a queue is expensive for the broker
@@ -76,7 +76,7 @@ class Describe(TextView):
         if about.kind == "call" and not self._is_yaml:
             return lambda control: queued.records(control, calls.find(control, about.name))
 
-        return lambda control: sheet(control, about.kind, about.address)
+        return lambda control: polled_sheet(control, about.kind, about.address)
 
     def lines(self, value: Any) -> Sequence[Line]:
         """Return the page, the sheet, or the document without its empty fields."""

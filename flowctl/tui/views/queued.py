@@ -6,7 +6,6 @@ A group of failures, named `SOCKET EXCEPTION`, stands here for the dead letters 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any
 
 from flowctl.errors import NotFound
 from flowctl.model.addresses import QueueName, address_of, is_dead, network_of
@@ -144,10 +143,6 @@ class Messages(ListView):
         assert about is not None
         matching = self.row_search()
         return lambda control: peek(control, about, matching)
-
-    def show(self, value: Any, *, stale: bool) -> None:
-        """Show the messages."""
-        super().show(value.board, stale=stale)
 
     def row_target(self, row: Row) -> Target:
         """Return the message of a row with its queue."""

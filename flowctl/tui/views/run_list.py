@@ -454,7 +454,7 @@ class Runs(DetailedList):
 
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the rows, and the note about queued runs."""
-        super().show(value.board, stale=stale)
+        super().show(value, stale=stale)
         self.draw_panels()
 
     def on_resize(self) -> None:

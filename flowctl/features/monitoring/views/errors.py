@@ -7,7 +7,7 @@ letters whose calls are not recorded; actions on it go to the queue instead of t
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from flowctl.base.text.formatting import plural
 from flowctl.features.monitoring.views.row_panels import charts_panel
@@ -235,10 +235,6 @@ class Failures(DetailedList):
             )
 
         return read
-
-    def show(self, value: Any, *, stale: bool) -> None:
-        """Show the rows."""
-        super().show(value.board, stale=stale)
 
     def count_text(self) -> str:
         """Return the number of the shown errors, and that of their calls."""

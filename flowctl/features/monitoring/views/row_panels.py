@@ -12,7 +12,7 @@ from flowctl.features.monitoring.text.stats import span_text
 from flowctl.model.addresses import SocketName, processor_of
 from flowctl.model.cluster.charts import Chart
 from flowctl.model.summaries import Activity, LatestFailure
-from flowctl.output.presenters.kinds import sheet
+from flowctl.output.presenters.kinds import polled_sheet
 from flowctl.output.render.basics import charts
 from flowctl.output.render.basics.boxes import centered
 from flowctl.output.render.basics.lines import Line, line, wrap_words
@@ -55,7 +55,7 @@ def charts_panel(
 
 
 def _sheet_reader(kind: str) -> Callable[[Row], Read]:
-    return lambda row: lambda control: sheet(control, kind, row.name)
+    return lambda row: lambda control: polled_sheet(control, kind, row.name)
 
 
 def _detail_lines(shown: Sheet, width: int, _height: int) -> list[Line]:

@@ -105,7 +105,7 @@ class Tree(ListView):
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the rows."""
         self.grid.forest = value
-        super().show(value.board, stale=stale)
+        super().show(value, stale=stale)
 
     def row_target(self, row: Row) -> Target:
         """Return the object of a row."""
