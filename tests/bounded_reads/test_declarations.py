@@ -22,7 +22,7 @@ from flowctl.portable.tasks.app import Task
 from flowctl.portable.tasks.approvals import Approval
 from flowctl.portable.tasks.schedules import Schedules
 from flowctl.services.calls.known_access import KnownAccess
-from flowctl.tui.views import VIEW_TABS
+from flowctl.tui.views.all_views import VIEW_TABS
 from tests.bounded_reads import lists
 from tests.support import screen as screens
 from tests.support.advice import command_named
