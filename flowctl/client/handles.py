@@ -22,7 +22,6 @@ from flowctl.model.addresses import address_of
 from flowctl.model.calls import approvals as decisions
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.separate_runs import NO_SEPARATE_RUNS, SeparateRuns
-from flowctl.model.calls.tags import cuts_of_tags
 from flowctl.model.calls.values import NULL, Value
 from flowctl.model.cuts import Bounded, bounded
 from flowctl.model.ids import CallId
@@ -366,7 +365,7 @@ class Handle(handles.Handle[T_co]):
         control = self._session.control
         run_calls = queued.run(control, self.id)
         run_tags = tuple(tags.of_run(control, run_calls[0].run_id))
-        cuts = calls.cuts_of_trace(control, run_calls) + cuts_of_tags([run_tags])
+        cuts = calls.cuts_of_trace(control, run_calls)
         warn_if_cut("trace", Bounded(run_calls, cuts))
 
         separate = separate_runs.started_by(control, run_calls)

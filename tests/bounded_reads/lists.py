@@ -161,7 +161,6 @@ TABS = {
         )
     },
     "library": [Shown("templates")],
-    "clusters": [Shown("contexts")],
     "runs": [Shown("failures")],
     "calls": [Shown("failures")],
     "hosts": [Shown("agents")],
@@ -178,7 +177,7 @@ OTHER_TABS = {
     "draws one network or run, and counts what it folds": "graph, past, path, trace, tree, users",
     "shows charts": "monitor, stats",
     "has a test of its own": "overview, source",
-    "reads a whole file, folder or table of settings": "output",
+    "reads a whole file, folder or table of settings": "clusters, output",
 }
 
 ROUTES = {

@@ -20,6 +20,7 @@ from flowctl import App, client
 from flowctl.api.access import Limits
 from flowctl.api.application import application
 from flowctl.client.session import ClientSession
+from flowctl.features.editor.views.library import LibraryView
 from flowctl.model.calls.run_queries import RunFilter
 from flowctl.model.calls.runs import RunStatus
 from flowctl.model.cluster.access import Account, Role
@@ -155,7 +156,7 @@ def test_all_accounts_are_listed(shared_postgres: PostgresServer, tmp_path: Path
 def _content(screen: Screen) -> str:
     """Return all that a view has, also beyond the edges of the screen."""
     view = screen.main_screen.view
-    if isinstance(view, ListView):
+    if isinstance(view, ListView | LibraryView):
         return "\n".join(" ".join(row.cells) for row in view.grid.rows)
     if isinstance(view, TextView):
         return "\n".join(line.text for line in view.lines(view.reading.value))
