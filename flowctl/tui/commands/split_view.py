@@ -65,7 +65,7 @@ class SplitView(Widget, inherit_bindings=False):
 
     def do_beside(self) -> None:
         """Open the next view, or none after the last."""
-        if isinstance(view := self.main_screen.view, Dashboard) and not isinstance(view, ListView):
+        if isinstance(view := self.main_screen.view, Dashboard) and "list" not in view.scopes:
             view.do_next_tab()
             return
         view_names = [*_CHOICES, ""]

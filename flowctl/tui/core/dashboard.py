@@ -295,7 +295,9 @@ class Dashboard(View):
         self.main_screen.repaint_bars()
 
     def clear(self) -> bool:
-        """Show all tiles again."""
+        """End the search, or else show all tiles again."""
+        if super().clear():
+            return True
         if not self.enlarged:
             return False
         self.do_enlarge()

@@ -5,7 +5,6 @@ A panel reads only while it is visible, and only after the cursor has rested on 
 
 from __future__ import annotations
 
-from abc import abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
@@ -36,8 +35,8 @@ class RowPanel(NamedTuple):
 
     name: str
     reader: Callable[[Row], Read]
-    lines: Callable[[Any, int, int], Sequence[Line]]
-    """Returns the content for the data, a width and a height."""
+    lines: Callable[[Any, int, int], Sequence[Line]] = lambda lines, _width, _height: lines
+    """Returns the content for the data, a width and a height; by default, the data is lines."""
     note: Callable[[Any], str] = lambda _value: ""
     """Returns the text at the right end of the frame."""
     every: int = 2
@@ -64,9 +63,9 @@ class DetailedList(ListView, Dashboard):
         self._pause: Timer | None = None
         self.set_tiles(Tile(self.view_name, self.grid, indent=1), *self._panels)
 
-    @abstractmethod
     def panels(self) -> Sequence[RowPanel]:
-        """Return one, three or four panels; the first has most room, and the fourth shares it."""
+        """Return the panels; the first has the most room, and a fourth shares it."""
+        return ()
 
     def table_rows(self) -> int:
         """Return the rows of the first panel if it is a table, which needs the whole width."""
@@ -115,6 +114,8 @@ class DetailedList(ListView, Dashboard):
             value = self._feeds[panel.reader].value
             note = "" if value is None else panel.note(value)
             tile.note = [Span(note, Tone.DIM)] if note else []
+
+        for tile in self.tiles[1:]:
             assert isinstance(tile.body, Sheet)
             tile.body.draw()
         self.draw_frames()
@@ -144,7 +145,7 @@ class DetailedList(ListView, Dashboard):
         """Empty the panels, so that they never show another row than the selected one."""
         for feed in self._feeds.values():
             feed.reset()
-        for tile in self._panels:
+        for tile in self.tiles[1:]:
             tile.body.edge(-1)
         self.draw_panels()
 

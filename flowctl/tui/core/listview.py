@@ -64,7 +64,9 @@ class ListView(View):
 
     kind = ""
     noun: ClassVar[str] = ""
-    """What a row is called, if its kind or the name of its tab would mislead."""
+    """What a row is called, if that is not its kind."""
+    nouns: ClassVar[str] = ""
+    """The plural for its rows, if that is not its name."""
     scopes = frozenset({"list", "object", "pick"})
     keeps_data = True
     empty_text = ""
@@ -254,11 +256,7 @@ class ListView(View):
     def unlisted(self) -> str:
         """Return which objects may match beyond those that were read; empty if none."""
         part = self._part()
-        return f"{self._nouns} beyond {part}" if part else ""
-
-    @property
-    def _nouns(self) -> str:
-        return f"{self.noun}s" if self.noun else self.view_name
+        return f"{self.nouns or self.view_name} beyond {part}" if part else ""
 
     def _part(self) -> str:
         """Return which objects were read, such as `the newest 200`; empty if all."""
@@ -324,7 +322,7 @@ class ListView(View):
         """Return how many objects are shown, and of which part of them."""
         listed = self.grid.board
         words = self.main_screen.words
-        nouns = words.of(self._nouns)
+        nouns = words.of(self.nouns or self.view_name)
         shown = len(self.grid.rows)
         has_reached_limit = any(cut.is_limit for cut in listed.cuts)
         read = len(listed.rows) if has_reached_limit else listed.searched or len(listed.rows)
@@ -353,6 +351,7 @@ class ListView(View):
         """Keep cursor, order, filter and columns."""
         grid = self.grid
         return {
+            **super().memory(),
             "key": grid.key,
             "order": grid.order,
             "wide": grid.wide,
@@ -362,6 +361,7 @@ class ListView(View):
 
     def recall(self, memory: Mapping[str, Any]) -> None:
         """Restore a state returned by `memory`."""
+        super().recall(memory)
         self.grid.remembered = memory.get("key", "")
         self.grid.order = memory.get("order", SortOrder())
         self.grid.wide = memory.get("wide", False)

@@ -106,16 +106,10 @@ class TextView(SearchableView):
     def search(self, text: str) -> None:
         """Highlight matches and go to the next one."""
         self._searched = text
+        if not text:
+            self.pager.only_matches = False
         self.pager.search(text)
         self.main_screen.repaint_bars()
-
-    def clear(self) -> bool:
-        """End the search."""
-        if not self._searched:
-            return False
-        self.pager.only_matches = False
-        self.search("")
-        return True
 
     def do_only_matches(self) -> None:
         """Toggle between all lines and those that match."""

@@ -210,8 +210,11 @@ class View(Widget, inherit_bindings=False):
         """Filter or search; called for every key."""
 
     def clear(self) -> bool:
-        """Clear the filter and the marks; return whether there were any."""
-        return False
+        """Clear the search, or the filter and the marks; return whether there were any."""
+        if not self._searched:
+            return False
+        self.search("")
+        return True
 
     def apply_user_config(self) -> None:
         """Apply the user's own settings, which were read again."""

@@ -251,19 +251,13 @@ class Logs(SearchableView):
         selectors, others = split_selectors(text)
         pattern = pattern_of(others if selectors.tags else text)
         self._searched = text
+        if not text:
+            self.scroll.hit = None
         if selectors.tags != self._tags:
             self._tags = selectors.tags
             self.read_again()
         show = self.scroll.line_filter.show if pattern else Show.ALL
         self._change_filter(pattern=pattern, show=show)
-
-    def clear(self) -> bool:
-        """End the search."""
-        if not self._searched:
-            return False
-        self.scroll.hit = None
-        self.search("")
-        return True
 
     def _change_filter(self, **changed: Any) -> None:
         self.scroll.line_filter = line_filter = replace(self.scroll.line_filter, **changed)

@@ -117,7 +117,7 @@ class Messages(ListView):
 
     empty_text = "no messages"
     kind = "message"
-    noun = "message"
+    nouns = "messages"
     period = 0.0
 
     @staticmethod

@@ -55,6 +55,9 @@ class SourceReading:
 class SourceView(Browser):
     """The repository is fetched once, in a separate thread, so a slow one delays nothing else."""
 
+    kind = "commit"
+    nouns = "commits"
+    empty_text = "no commits were read"
     period = 2.0
 
     def __init__(self, location: ViewLocation) -> None:
@@ -63,10 +66,12 @@ class SourceView(Browser):
         self._commits: dict[str, Commit] = {}
         self._fetched: object = None
         """What the last fetch was begun for."""
+        self._requested = ""
+        """The commit whose code the reader reads."""
         self._notice = line(("reading the repository…", Tone.DIM))
         """Why there is no code."""
         self.set_tiles(
-            Tile("commits", self.grid),
+            *self.tiles,
             Tile("source", Sheet(self._summary)),
             Tile("code", Sheet(lambda width, _: self._text(width, "code"))),
             Tile("changes", Sheet(lambda width, _: self._text(width, "changes"))),
@@ -85,7 +90,7 @@ class SourceView(Browser):
         about = self.location.about
         history = self._history
         last = self._seen
-        commit = self._commit.id if self._commit else ""
+        self._requested = commit = self._commit.id if self._commit else ""
         assert about is not None
 
         def read(control: Control) -> SourceReading:
@@ -127,12 +132,18 @@ class SourceView(Browser):
             self._fetched = needed
             self._fetch(source, {source.commit, *value.running})
         table = commits.commit_table([*self._commits.values()], source, value.running, now)
-        self.grid.set_board(board(table), stale=stale)
-        self.tiles[0].title = [Span(f"commits of {value.processor.address}")]
-        if len(self._commits) >= MOST:
-            self.tiles[0].title = [Span(f"the newest {MOST} commits of {value.processor.address}")]
+        super().show(board(table), stale=stale)
         self.tiles[2].note = [Span(printable(source.module), Tone.DIM)]
-        self.draw()
+        self.draw_panels()
+
+    def count_text(self) -> str:
+        """Return the number of commits, and whose they are."""
+        count = f"the newest {MOST} commits" if len(self._commits) >= MOST else super().count_text()
+        return f"{count} of {self.reading.value.processor.address}"
+
+    def command(self) -> str:
+        """Return nothing: no command lists the commits."""
+        return ""
 
     def _fetch(self, source: Source, running: set[str]) -> None:
         begun = self._fetched
@@ -170,9 +181,10 @@ class SourceView(Browser):
         self._notice = line(("reading the repository…", Tone.DIM))
         super().do_refresh()
 
-    def selection_changed(self) -> None:
-        """Read the code of the selected commit."""
-        self.read_again()
+    def on_scrollable_moved(self) -> None:
+        """Read the code of another commit."""
+        if self._commit and self._commit.id != self._requested:
+            self.read_again()
 
     def _summary(self, width: int, _height: int) -> list[Line]:
         if (reading := self._seen) is None:

@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 
-from flowctl.output.render.basics.lines import Line, Span, cut_off, wrap_words
+from flowctl.output.render.basics.lines import Line, Span, cut_off, join_cells, wrap_words
 from flowctl.output.render.basics.text_width import split
 from flowctl.output.render.basics.tones import Tone
 from flowctl.tui.widgets.canvas import Scrollable
@@ -134,17 +134,7 @@ def highlight_matches(line: Line, pattern: re.Pattern[str]) -> Line:
         return line
     chars = [(char, tone) for text, tone in line.spans for char in text]
     marked = [(char, Tone.MATCH if x in inside else tone) for x, (char, tone) in enumerate(chars)]
-    return replace(line, spans=_join_cells(marked))
-
-
-def _join_cells(cells: Sequence[tuple[str, Tone]]) -> tuple[Span, ...]:
-    spans: list[Span] = []
-    for char, tone in cells:
-        if spans and spans[-1].tone is tone:
-            spans[-1] = Span(spans[-1].text + char, tone)
-        else:
-            spans.append(Span(char, tone))
-    return tuple(spans)
+    return join_cells(marked, line.over)
 
 
 def cut(spans: Sequence[Span], count: int) -> tuple[Span, ...]:

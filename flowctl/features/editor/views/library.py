@@ -3,25 +3,32 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any
 
 from flowctl.model.networks.library import LibraryEntry
 from flowctl.output.render.basics.lines import Line, wrap_words
-from flowctl.output.render.basics.listing import board
+from flowctl.output.render.basics.listing import Row, board
 from flowctl.output.render.networks import library as shown
 from flowctl.services.control import Control
 from flowctl.services.editing import library
 from flowctl.services.networks import networks
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.browser import Browser
-from flowctl.tui.core.dashboard import Sheet, Tile
+from flowctl.tui.core.detailed_list import RowPanel
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewLocation
+
+
+def _wrapped(lines: Sequence[Line], width: int, _height: int) -> list[Line]:
+    return [piece for row in lines for piece in wrap_words(row, width)]
 
 
 class LibraryView(Browser):
     """The newest version of each entry."""
 
+    kind = "entry"
+    nouns = "entries"
     shows_one_network = True
     period = 5.0
 
@@ -30,33 +37,23 @@ class LibraryView(Browser):
         self._entries: dict[str, LibraryEntry] = {}
         self.networks: Sequence[str] = ()
         """The networks that an entry may be added to."""
-        self.grid.empty_reason = lambda: "no entry matches; `Esc` clears the filter"
-        self.set_tiles(
-            Tile("library", self.grid),
-            Tile("parameters", self._sheet(shown.about_lines, wraps=True)),
-            Tile("code", self._sheet(shown.code_lines)),
-            Tile("recipe", self._sheet(shown.recipe_lines)),
-        )
 
     @property
     def entry(self) -> LibraryEntry | None:
         """The selected entry."""
         return self._entries.get(self.grid.row.name) if self.grid.row else None
 
-    def _sheet(self, lines: Callable[[LibraryEntry], list[Line]], *, wraps: bool = False) -> Sheet:
-        last: tuple[object, list[Line]] = None, []
+    def panels(self) -> Sequence[RowPanel]:
+        """Return the parameters, the code and the recipe of the selected entry."""
+        return (
+            RowPanel("parameters", partial(self._text_reader, shown.about_lines), _wrapped),
+            RowPanel("code", partial(self._text_reader, shown.code_lines)),
+            RowPanel("recipe", partial(self._text_reader, shown.recipe_lines)),
+        )
 
-        def content(width: int, _height: int) -> list[Line]:
-            nonlocal last
-            if last[0] != (self.entry, width):
-                rows = lines(self.entry) if self.entry else []
-                wrapped = (
-                    [piece for row in rows for piece in wrap_words(row, width)] if wraps else rows
-                )
-                last = (self.entry, width), wrapped
-            return last[1]
-
-        return Sheet(content)
+    def _text_reader(self, lines: Callable[[LibraryEntry], list[Line]], row: Row) -> Read:
+        entry = self._entries[row.name]
+        return lambda _control: lines(entry)
 
     def reader(self) -> Read:
         """Read the entries and the names of the networks."""
@@ -75,7 +72,7 @@ class LibraryView(Browser):
         chosen = (about.network or about.name) if about else screen.network
         self.networks = [chosen] if chosen else sorted({*names, *screen.drafts.all()})
         self._entries = {entry.name: entry for entry in entries}
-        self.grid.set_board(board(shown.short_entries(entries, screen.now())), stale=stale)
+        super().show(board(shown.short_entries(entries, screen.now())), stale=stale)
 
     def target(self) -> Target | None:
         """Return nothing: entries are no objects of a network."""

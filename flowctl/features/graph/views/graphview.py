@@ -363,8 +363,7 @@ class GraphView(View):
 
     def clear(self) -> bool:
         """End the search, or else show the whole network again."""
-        if self._searched:
-            self.search("")
+        if super().clear():
             return True
         inside = self.location.about is not None and self.location.about.kind != "network"
         if self.radius and not inside:

@@ -270,7 +270,7 @@ class PanelledView(DraftedView, Dashboard):
     def clear(self) -> bool:
         """Return to the graph among all panels, before anything in it is cleared."""
         if self._sheet() is None:
-            return super().clear() if self._searched else Dashboard.clear(self) or super().clear()
+            return super().clear()
         self.enlarged = False
         self.focus_tile(self.tile("graph"))
         return True

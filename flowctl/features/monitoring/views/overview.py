@@ -355,13 +355,6 @@ class OverviewView(Dashboard):
             self.do_edge(-1)
         self.main_screen.repaint_bars()
 
-    def clear(self) -> bool:
-        """Show all lines again, or else all panels."""
-        if not self._searched:
-            return super().clear()
-        self.search("")
-        return True
-
     def do_enter(self) -> None:
         """Open the cause of a problem, or else the object or the view of the line."""
         item = self.outline.item

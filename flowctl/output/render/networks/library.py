@@ -72,7 +72,8 @@ def _functions(spec: ProcessorSpec) -> Iterator[tuple[str, Function | None]]:
 
 def short_entries(listed: Sequence[LibraryEntry], now: datetime) -> Table:
     """Return the table of entries for a narrow panel."""
-    return build("library entries", (Field("name"), Field("description")), listed, now)
+    fields = Field("name"), Field("description"), Field("version", wide=True)
+    return build("library entries", fields, listed, now)
 
 
 def about_lines(entry: LibraryEntry) -> list[Line]:
