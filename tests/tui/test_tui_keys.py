@@ -15,6 +15,7 @@ from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_tabs import ViewTab
 from flowctl.tui.registry import registry
 from flowctl.tui.views.all_views import VIEW_TABS
+from tests.options import laws
 from tests.support.screen import Home, Screen
 
 REGISTRY = registry()
@@ -102,7 +103,7 @@ def test_plain_keys_are_enough(preset: str) -> None:
 
 
 def test_the_typed_command_of_a_repetition_asks_too() -> None:
-    repeating = {"retry", "requeue", "replay", "again", "fire", "backfill"}
+    repeating = {"retry", "requeue", "replay", "again", "fire", "backfill", "move", "kill"}
     effects = [a.effect for a in REGISTRY if a.effect and a.effect.verb in repeating]
     assert {effect.verb for effect in effects} == repeating
 
@@ -113,6 +114,24 @@ def test_the_typed_command_of_a_repetition_asks_too() -> None:
         assert not commands.needs_confirmation([*words, "-y"])
 
     assert not commands.needs_confirmation(["errors", "ls"])
+
+
+def test_a_typed_command_asks_if_its_help_says_that_calls_run_again() -> None:
+    says_again = re.compile(r"(?i)(?<!nothing )\b(runs?|start)( \w+){0,3} again")
+    repeat_no_function = {"rollout abort", "host upgrade", "host passwd", "secret new-key"}
+
+    lines = ["queue move", "data emit", "plan --against=24h"]
+    for path, command in laws.commands().items():
+        if says_again.search(command.help or "") and path not in repeat_no_function:
+            lines.append(path)
+        options = (
+            one for one in command.params if says_again.search(getattr(one, "help", "") or "")
+        )
+        lines += [f"{path} {name}" for option in options for name in option.opts]
+
+    assert {"replay", "restart --force", "send --restart-failed"} <= {*lines}
+    assert [text for text in lines if not commands.needs_confirmation(text.split())] == []
+    assert not any(commands.needs_confirmation([word, "x"]) for word in ("restart", "send", "plan"))
 
 
 @pytest.mark.slow

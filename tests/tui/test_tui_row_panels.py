@@ -147,18 +147,19 @@ def test_a_host_shows_its_executors_with_the_oldest_call_first(
             started_at=started_at, line=line, memory=90 << 20,
         )  # fmt: skip
 
+    idle = ExecutorReport(pid=4444, state="idle", calls=0, memory=90 << 20)
     by_host = {
-        "h1": (busy(1111, 2, ""), busy(2222, 300, "shop.py:7 in do")),
+        "h1": (busy(1111, 2, ""), busy(2222, 300, "shop.py:7 in do"), idle),
         "h2": (busy(3333, 9, "mail.py:4 in do"),),
     }
     store = home.control.store
     for host, executors in by_host.items():
         stores.beat(store, host)
         where = {"network": "shop", "processor": "parse", "agent": host, "deployment": f"on-{host}"}
-        store.fleet.place([Create(**where, concurrency=2)], term=None)
+        store.fleet.place([Create(**where, concurrency=3)], term=None)
         store.fleet.beat_worker(
             WorkerBeat(
-                name=f"{host}.worker", **where, pid=1, executors=2, busy=2, restarts=0, cpu_percent=0.0,
+                name=f"{host}.worker", **where, pid=1, executors=3, busy=2, restarts=0, cpu_percent=0.0,
                 memory=0, commit="", reason="", status=WorkerStatus.RUNNING,
                 call_report=CallReport(executors=executors),
             )
@@ -169,6 +170,7 @@ def test_a_host_shows_its_executors_with_the_oldest_call_first(
         await screen.until_shows("shop.py:7 in do")
 
         assert re.search(r"parse.do +2{12} +5m +90 MiB .*shop.py:7 in do.*\n.*1{12}", screen.text)
+        assert re.search(r"4444 +shop/parse .*idle", screen.text)
         assert "3333" not in screen.text
 
     home.play(play, size=size)

@@ -6,12 +6,12 @@ import re
 
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.error_locations import frames_of
 from flowctl.services.calls import failed_calls
 from flowctl.services.control import Control
 
 INLINE = r"<(?:code of .+|processor code)>"
 """Matches the file name of code in a recipe, also that of earlier releases."""
-_FRAME = re.compile(r'^[ |]*File "(.+)", line (\d+).*\n[ |]*(.*)', re.MULTILINE)
 
 
 def latest_failure(
@@ -27,7 +27,7 @@ def latest_failure(
 
 def files_in(traceback: str) -> list[str]:
     """Return the files of the frames of a traceback, the innermost first."""
-    return list(dict.fromkeys(frame[0] for frame in reversed(_FRAME.findall(traceback))))
+    return list(dict.fromkeys(frame.file for frame in reversed(frames_of(traceback))))
 
 
 def failing_line(traceback: str, code: str, file: str = INLINE) -> int:
@@ -38,11 +38,10 @@ def failing_line(traceback: str, code: str, file: str = INLINE) -> int:
     >>> failing_line('  File "<code of f>", line 1, in f\n    1 / 0\n', "# new\n  1 / 0\n")
     2
     """
-    frames = [frame for frame in _FRAME.findall(traceback) if re.search(f"{file}$", frame[0])]
+    frames = [frame for frame in frames_of(traceback) if re.search(f"{file}$", frame.file)]
     if not frames:
         return 0
-    _, number, quoted = frames[-1]
-    matching = [
-        n for n, row in enumerate(code.split("\n"), 1) if row.strip() == quoted.strip() != ""
-    ]
-    return min(matching, key=lambda candidate: abs(candidate - int(number)), default=0)
+
+    last = frames[-1]
+    matching = last.lines_in(code.split("\n"))
+    return min(matching, key=lambda candidate: abs(candidate - last.number), default=0)

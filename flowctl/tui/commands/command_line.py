@@ -214,7 +214,7 @@ class CommandLine:
             return
 
         screen = self._screen
-        question = [text_line(("This command runs functions again.", Tone.STRONG))]
+        question = [text_line(("This command can run functions again.", Tone.STRONG))]
         execute = partial(self._attempt, partial(self._execute, words))
         shown = screen.in_shell(line("flowctl", *words))
         screen.confirm(question, execute, screen.cockpit.guard, commands=[shown])

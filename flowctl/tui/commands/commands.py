@@ -96,8 +96,13 @@ SUBCOMMANDS = {
 """The subcommands of those commands that share their name with a view."""
 COMMANDS_WITH_ARGUMENTS = frozenset({"call", "copy", "rename", "restore", "top", "wait"})
 """Commands whose arguments are never a network."""
-_REPEATING = ("replay", "errors retry", "queue retry", "schedule fire", "schedule backfill")
-"""Commands of flowctl that run a function again."""
+_REPEATING = (
+    *("replay", "errors retry", "queue retry", "queue move", "data emit"),
+    *("schedule fire", "schedule backfill", "plan --against"),
+    *("send --restart-failed", "call --restart-failed"),
+    *("kill", "restart --force", "stop --force", "down --force", "agent stop --force"),
+)
+"""The words of the commands of flowctl that can run a function again, also by interrupting it."""
 _WITHOUT_QUESTION = frozenset({"-y", "--yes", "--dry-run", "-h", "--help"})
 _WITH_DATA = re.compile(
     r"""((?:call|send)\s+(?:'[^']*'|"[^"]*"|[^\s'"-]\S*))\s+([{\["].*)""", re.DOTALL
@@ -134,9 +139,8 @@ def is_act(meaning: Meaning) -> bool:
 
 def needs_confirmation(words: Sequence[str]) -> bool:
     """Return whether a command of flowctl runs a function again, and has no `-y`."""
-    repeats = any(
-        name[0] == words[0] and {*name} <= {*words} for name in map(str.split, _REPEATING)
-    )
+    given = {word.partition("=")[0] for word in words}
+    repeats = any(name[0] == words[0] and {*name} <= given for name in map(str.split, _REPEATING))
     return repeats and _WITHOUT_QUESTION.isdisjoint(words)
 
 

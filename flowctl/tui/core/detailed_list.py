@@ -74,7 +74,7 @@ class DetailedList(ListView, Dashboard):
     def place_tiles(self, area: Region) -> Mapping[Tile, Region]:
         """Give the list the lines that it needs, up to its share, and the panels the rest."""
         listed, first, *others = self.tiles
-        share = area.height * (2 if others else 3) // 5
+        share = int(area.height * (0.4 if others else 0.7))
         needed = max(_LEAST_LIST, min(len(self.grid.rows) + 3, share))
         top, rest = rows(area, needed, 1.0)
         if self.has_neighbour or not self.grid.rows or rest.height < _LEAST_PANEL:

@@ -60,7 +60,10 @@ def test_sparklines_have_the_marks_of_releases(height: int) -> None:
     chart = released(chart_of([1, 2]), 60)
 
     for lines in (charts.draw(chart, 24, height), charts.stack([chart] * 2, 24, height)):
-        assert sum("↑@7" in row.text for row in lines) == 1
+        (marked,) = (row.text for row in lines if "↑" in row.text)
+        has_own_line = marked.strip() == "↑@7"
+        assert has_own_line or "@" not in marked, "a label would cover values"
+        assert has_own_line or len(lines) == height
 
 
 @pytest.mark.slow

@@ -85,7 +85,7 @@ def _tags_note(queue: Sheet) -> str:
 
 
 def _executors(control: Control, agent: str) -> Table:
-    table = executors(fleet.workers(control, agent=agent), control.clock.now())
+    table = executors(fleet.workers(control, agent=agent), control.clock.now(), with_apps=True)
     return in_order(table, ("pid", "task", "call_id", "started_at", "memory"))
 
 

@@ -23,6 +23,7 @@ from flowctl.output.render.basics.release_marks import (
     Cells,
     release_columns,
     time_axis,
+    with_arrows,
     with_releases,
 )
 from flowctl.output.render.basics.tones import Tone
@@ -279,7 +280,7 @@ def _round_up(value: float, base: int) -> float:
 def _sparklines(
     chart: Chart, rows: Sequence[_Row], extent: tuple[int, int], ascii_only: bool
 ) -> list[Line]:
-    """Return a line for each series; releases are marked below them, or else in the last one."""
+    """Return a line for each series; releases are marked below them, or by arrows in the last."""
     width, height = extent
     names = [printable(row.series.name) for row in rows]
     values = [format_value(row.series.last, row.unit) for row in rows]
@@ -291,7 +292,7 @@ def _sparklines(
         bars = sparkline(above, room, top=row.top - row.low, ascii_only=ascii_only)
         cells = [(bar, row.tone) for bar in bars] if room > 0 else []
         if len(lines) == height - 1:
-            cells = with_releases(cells, chart, ascii_only)
+            cells = with_arrows(cells, chart, ascii_only)
         label = text_width.pad(name, left + 1)
         gap = " " if cells else ""
         lines.append(line((label, Tone.DIM), *join_cells(cells).spans, gap + value.rjust(right)))

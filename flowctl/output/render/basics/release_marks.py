@@ -55,15 +55,21 @@ def release_columns(period: TimeRange, length: int) -> dict[int, ReleaseMark]:
     }
 
 
+def with_arrows(axis: Cells, period: TimeRange, ascii_only: bool) -> Cells:
+    """Return cells with an arrow for each release."""
+    cells = list(axis)
+    for x in release_columns(period, len(cells)):
+        cells[x] = "^" if ascii_only else "↑", Tone.NOTE
+    return cells
+
+
 def with_releases(axis: Cells, period: TimeRange, ascii_only: bool) -> Cells:
     """Return cells with an arrow for each release, and its version at the side that has room.
 
     Of releases that are close together, the newest get their labels first.
     """
-    cells = list(axis)
+    cells = with_arrows(axis, period, ascii_only)
     by_column = release_columns(period, len(cells))
-    for x in by_column:
-        cells[x] = "^" if ascii_only else "↑", Tone.NOTE
 
     needs_names = len({release.network for release in period.releases}) > 1
     has_names = needs_names or len(cells) >= _CELLS_FOR_NAMES

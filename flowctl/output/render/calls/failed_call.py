@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from textwrap import dedent
 
 from flowctl.base.text.formatting import printable
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.error_locations import location_of
+from flowctl.model.calls.error_locations import frames_of, location_of
 from flowctl.model.calls.tags import run_tags_text
 from flowctl.model.summaries import FailedCall
 from flowctl.output.render.basics.boxes import centered
@@ -20,8 +19,6 @@ from flowctl.output.render.calls.activity import innermost_frames
 from flowctl.output.render.calls.call_tables import failure_text
 from flowctl.output.render.calls.run_lists import input_text
 
-_FRAME = re.compile(r"(?m), line \d+, in (\w+)\n[ |]*(.+)")
-"""Matches the function of a frame, and its line of code."""
 _INPUT_BYTES = 4_000
 
 
@@ -63,11 +60,10 @@ def code_lines(failed: FailedCall, width: int, height: int) -> list[Line]:
 
 def _failing_line(rows: Sequence[str], call: Call) -> int | None:
     """Return the index of the line that the traceback quotes; None if several or none match."""
-    frames = _FRAME.findall(call.failure.traceback) if call.failure else []
-    for function, quoted in reversed(frames):
-        matches = [number for number, row in enumerate(rows) if row.strip() == quoted.strip()]
-        if len(matches) == 1 and any(f"def {function}(" in row for row in rows):
-            return matches[0]
+    for frame in reversed(frames_of(call.failure.traceback) if call.failure else []):
+        numbers = frame.lines_in(rows)
+        if len(numbers) == 1 and any(f"def {frame.function}(" in row for row in rows):
+            return numbers[0] - 1
     return None
 
 

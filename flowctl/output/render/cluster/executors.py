@@ -6,7 +6,10 @@ from collections.abc import Iterable
 from datetime import datetime
 from typing import Any, NamedTuple
 
+from msgspec.structs import replace
+
 from flowctl.base.text.formatting import NOTHING, duration, first_of, size
+from flowctl.model.addresses import address_of
 from flowctl.model.cluster.fleet import ExecutorReport, Worker
 from flowctl.output.render.basics.table import Field, Table, build, short
 
@@ -23,6 +26,11 @@ def _call(row: _Row) -> str:
     call_id = row.executor.call_id[:_SHORT_ID] or NOTHING
     others = row.executor.calls - 1
     return f"{call_id} +{others}" if others > 0 else call_id
+
+
+def _task(row: _Row) -> str:
+    """Return the task of an executor with its app; without a call, its processor."""
+    return address_of(row.worker.network, row.executor.socket or row.worker.processor)
 
 
 def _age(started_at: datetime | None, now: datetime) -> str:
@@ -47,9 +55,10 @@ EXECUTORS = (
     Field("calls", lambda row: row.executor.calls, right=True, wide=True),
     Field("line", lambda row: row.executor.line, short(250), fills=True),
 )
+_OF_HOST = tuple(replace(f, text=_task) if f.key == "task" else f for f in EXECUTORS)
 
 
-def executors(workers: Iterable[Worker], now: datetime) -> Table:
+def executors(workers: Iterable[Worker], now: datetime, *, with_apps: bool = False) -> Table:
     """Return the executors of some workers, as last reported; the oldest call first."""
     reports = [(worker, worker.call_report) for worker in workers if worker.call_report]
     rows = [_Row(worker, one) for worker, report in reports for one in report.executors or ()]
@@ -59,6 +68,7 @@ def executors(workers: Iterable[Worker], now: datetime) -> Table:
     footer = (
         f"executors are not reported by the older release of {first_of(older)}" if older else ""
     )
+    fields = _OF_HOST if with_apps else EXECUTORS
     return build(
-        "executors", EXECUTORS, rows, now, name=lambda row: str(row.executor.pid), footer=footer
+        "executors", fields, rows, now, name=lambda row: str(row.executor.pid), footer=footer
     )
