@@ -289,3 +289,29 @@ def test_a_replayed_run_says_so_and_its_details_have_its_keys(ran: Home) -> None
             await screen.press("escape")
 
     ran.play(play, size=(120, 30))
+
+
+@pytest.mark.slow
+def test_a_search_that_has_not_ended_reports_no_count(ran: Home, monkeypatch) -> None:
+    monkeypatch.setattr(run_list, "ROWS", 2)
+    may_read = threading.Event()
+    newest = run_list.run_list.newest
+
+    def slow_newest(*arguments):
+        may_read.wait(60)
+        return newest(*arguments)
+
+    async def play(screen: Screen) -> None:
+        screen.main_screen.command_line.run("runs")
+        await screen.until_shows("newest 2 runs")
+
+        monkeypatch.setattr(run_list.run_list, "newest", slow_newest)
+        await screen.type("/nobody")
+        await screen.until_shows("searching ...")
+        assert "0 of" not in screen.text
+
+        may_read.set()
+        await screen.until_shows("0 of")
+        assert "searching" not in screen.text
+
+    ran.play(play)

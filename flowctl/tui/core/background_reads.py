@@ -12,10 +12,11 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from enum import StrEnum
 from functools import partial
+from itertools import count
 from queue import SimpleQueue
 from typing import Any
 
@@ -24,6 +25,8 @@ from flowctl.services.control import Control
 
 Opener = Callable[[], AbstractContextManager[Control]]
 Read = Callable[[Control], Any]
+next_number = count(1).__next__
+"""Returns rising numbers, which show whether a read began after a change of its options."""
 
 
 class Link(StrEnum):
@@ -50,6 +53,8 @@ class FeedReading:
     value: Any = None
     at: datetime | None = None
     error: FlowError | None = None
+    began: int = field(default=0, compare=False)
+    """The `next_number` at which the last periodic read began."""
 
     def link(self, now: datetime, period: float) -> Link:
         """Return the state at a time; data is stale after about four periods."""
@@ -208,7 +213,8 @@ class PeriodicReader:
         last = FeedReading()
         while not self._stopped:
             self._wake.clear()
-            last = read_once(control, self.read, last)
+            began = next_number()
+            last = replace(read_once(control, self.read, last), began=began)
             if not self._stopped:
                 self._deliver(last)
                 self._wake.wait(self.period)

@@ -35,7 +35,7 @@ from flowctl.output.render.basics.searches import RowFilter
 from flowctl.output.render.basics.table import Table
 from flowctl.output.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.background_reads import Read, next_number
 from flowctl.tui.core.selector_terms import Selectors, ignored_selectors, split_selectors
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import View
@@ -43,6 +43,7 @@ from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.widgets.grid import Grid
 
 FIRST_NETWORK = "press `2` to build a network in the graph, or enter `:apply RECIPE`"
+_SEARCHING = "searching ..."
 _SEARCHED_PER_SECOND = 500
 """A search beyond the listed rows is repeated so rarely that it reads no more rows."""
 
@@ -81,13 +82,14 @@ class ListView(View):
         super().__init__(location)
         self.body = self.grid = self.make_grid()
         self.grid.filter = parse(location.filter)
-        self.grid.empty_reason = self.empty_reason
+        self.grid.empty_reason = lambda: _SEARCHING if self._is_searching else self.empty_reason()
         self._layout_problem = ""
         """The problem of its settings in `views.toml`; empty if there is none."""
         self._is_long = False
         """Whether there are more objects than it lists."""
         self._searched_for: tuple[str, bool] | None = None
         """The `_row_criteria` of the reader; None if it does not use `row_search`."""
+        self._search_began = 0
         self._usual_period = self.period
 
     def make_grid(self) -> Grid:
@@ -160,6 +162,8 @@ class ListView(View):
         has_other_period = period != self.period
         self.period = period
         if self._searched_for != self._row_criteria():
+            self.read_later()  # first, so that each read with a later number has the new filter
+            self._search_began = next_number()
             self.read_again()
         elif has_other_period:
             self.read_later()
@@ -262,6 +266,11 @@ class ListView(View):
         """Return which objects were read, such as `the newest 200`; empty if all."""
         return next((cut.part for cut in self.grid.board.cuts if cut.part), "")
 
+    @property
+    def _is_searching(self) -> bool:
+        """Whether the rows were read for an earlier filter, so that matches may still come."""
+        return 0 < self.reading.began < self._search_began
+
     def _way_to_all(self) -> str:
         """Return how to reach the objects that are not listed."""
         if self._searched_for == ("", False):
@@ -293,7 +302,8 @@ class ListView(View):
     def heading(self) -> list[Span]:
         """Return the number of objects, the filter and other settings of the list."""
         grid = self.grid
-        spans = [Span(self.count_text(), Tone.STRONG), *self.selection_notes()]
+        title = _SEARCHING if self._is_searching else self.count_text()
+        spans = [Span(title, Tone.STRONG), *self.selection_notes()]
         if len(grid.rows) > grid.page:
             spans.append(Span(f"  {grid.at + 1}/{len(grid.rows)}", Tone.DIM))
         if self._part():
