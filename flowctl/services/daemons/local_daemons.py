@@ -213,9 +213,8 @@ def _await_leaving(control: Control, paths: Paths) -> None:
             if member.name in requested or stop_marker(paths, member.pid, member.started).exists()
         ]
         sentence = f"agent {names[0]} is stopping" if names else ""
-        return waiting.ConditionState(
-            not names, sentence, remedy="flowctl ls calls --status running"
-        )
+        remedy = "flowctl ls calls --status running shows why; flowctl down --force ends the calls"
+        return waiting.ConditionState(not names, sentence, remedy=remedy)
 
     waiting.until(look, control.clock, timeout=GRACE)
 

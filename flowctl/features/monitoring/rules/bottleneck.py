@@ -106,7 +106,7 @@ class Limit(Struct, frozen=True, kw_only=True):
         if self.idle:
             return "its host, the database or the broker is slow, not its code"
         if self.enough:
-            rest = ", it is processing the backlog" if self.has_backlog else ""
+            rest = "; a higher one would clear the backlog sooner" if self.has_backlog else ""
             return f"its concurrency suffices for new calls{rest}"
         return f"concurrency {self.concurrency} would balance it"
 

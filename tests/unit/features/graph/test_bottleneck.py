@@ -125,7 +125,10 @@ def test_processor_draining_its_backlog_gets_no_scale_up_advice() -> None:
     found = find_limit([stage], [])
     assert found is not None
     assert found.reason == "99% of 1 executor busy, gets nothing new, can do 5.1/s, 1,400 waiting"
-    assert found.advice == "its concurrency suffices for new calls, it is processing the backlog"
+    assert (
+        found.advice
+        == "its concurrency suffices for new calls; a higher one would clear the backlog sooner"
+    )
     found = find_limit([replace(stage, direct=15)], [])
     assert found is not None
     assert found.advice == "concurrency 4 would balance it"
@@ -148,7 +151,10 @@ def test_new_executors_are_not_taken_for_idle_ones() -> None:
     )
     found = find_limit([stage], [])
     assert found is not None
-    assert found.advice == "its concurrency suffices for new calls, it is processing the backlog"
+    assert (
+        found.advice
+        == "its concurrency suffices for new calls; a higher one would clear the backlog sooner"
+    )
     found = find_limit([replace(stage, direct=20)], [])
     assert found is not None
     assert found.advice == "concurrency 6 would balance it"
