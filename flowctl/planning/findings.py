@@ -261,6 +261,7 @@ def stalled(alert: Alert, call: str = "") -> Finding:
         name=alert.object,
         network=alert.network,
         processor=alert.object,
+        running_call=call,
     )
 
 

@@ -39,6 +39,8 @@ class Finding(Struct, frozen=True):
     """The processor that the object is, or belongs to."""
     failing_task: str = ""
     """The `processor.socket` whose failures it reports, if those of one."""
+    running_call: str = ""
+    """The beginning of the ID of the call that does not end, if it reports one."""
 
     @property
     def sentence(self) -> str:

@@ -271,7 +271,7 @@ def _progress(observation: Observation) -> Iterator[Finding]:
         for call, text in stalls.find_unusual(processor, own, longest, now):
             if (call_id := call.id[: stalls.SHORT_ID]) not in named:
                 notice = findings.about(processor, text, f"flowctl cancel {call_id} ends it")
-                yield replace(notice, check=findings.PROGRESS)
+                yield replace(notice, check=findings.PROGRESS, running_call=call_id)
 
 
 def _deployments(observation: Observation) -> Iterator[Finding]:

@@ -112,8 +112,13 @@ def problems(overview: Overview, retry_key: str) -> Iterator[Item]:
         if retry_key and finding.check == DEAD_LETTERS:
             advice = [Span("; ", Tone.DIM), Span(retry_key, Tone.KEY), Span(" retries them")]
 
+        shown = line((mark + text, tone), *advice)
+        if call := finding.running_call:  # the card of its processor may show another task
+            yield Item(shown, "call", call, finding.network, document={"status": "running"})
+            continue
+
         yield Item(
-            line((mark + text, tone), *advice),
+            shown,
             finding.kind,
             finding.name,
             finding.network,

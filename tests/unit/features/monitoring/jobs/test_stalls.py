@@ -15,6 +15,7 @@ from flowctl.features.monitoring.jobs.alerts import AlertMonitor
 from flowctl.features.monitoring.jobs.event_adaptors import Adaptors
 from flowctl.features.monitoring.services import doctor, overview, status
 from flowctl.features.monitoring.services.why import why
+from flowctl.features.monitoring.text import overview as overview_text
 from flowctl.model.calls.held_calls import HeldCall, HoldReason
 from flowctl.model.cluster.fleet import CallReport, LongCall, QueueWait
 from flowctl.model.cluster.placement import Create
@@ -142,6 +143,10 @@ def test_a_long_call_is_a_notice_before_it_stalls(
     (note,) = notes(seconds)
     assert note.startswith(f"shop/parse.rows {words}")
     assert f"at {LINE}; flowctl cancel {CALL[:12]}" in note
+
+    items = overview_text.problems(overview.read(site.control, ""), retry_key="")
+    (item,) = (item for item in items if words in item.line.text)
+    assert (item.kind, item.name) == ("call", CALL[:12])
 
 
 def test_calls_that_end_without_a_record_are_no_notice(open_site: Open) -> None:
