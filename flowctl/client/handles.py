@@ -22,7 +22,6 @@ from flowctl.model.addresses import address_of
 from flowctl.model.calls import approvals as decisions
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.separate_runs import NO_SEPARATE_RUNS, SeparateRuns
-from flowctl.model.calls.tags import cuts_of_tags
 from flowctl.model.calls.values import NULL, Value
 from flowctl.model.cuts import Bounded, bounded
 from flowctl.model.ids import CallId
@@ -363,6 +362,8 @@ class Handle(handles.Handle[T_co]):
 
     def trace(self) -> Trace:
         """Return all calls of its run so far; `print` shows them as a tree."""
+        from flowctl.model.calls.tags import cuts_of_tags  # not needed to start a client
+
         control = self._session.control
         run_calls = queued.run(control, self.id)
         run_tags = tuple(tags.of_run(control, run_calls[0].run_id))
