@@ -20,6 +20,7 @@ from flowctl.client.values import Duration, timeout_seconds, value_of
 from flowctl.errors import InvalidInput, Malformed, NotFound, Refused, TimedOut, Unavailable
 from flowctl.model.addresses import address_of
 from flowctl.model.calls import approvals as decisions
+from flowctl.model.calls import tags as tag_model
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.separate_runs import NO_SEPARATE_RUNS, SeparateRuns
 from flowctl.model.calls.values import NULL, Value
@@ -362,12 +363,11 @@ class Handle(handles.Handle[T_co]):
 
     def trace(self) -> Trace:
         """Return all calls of its run so far; `print` shows them as a tree."""
-        from flowctl.model.calls.tags import cuts_of_tags  # not needed to start a client
 
         control = self._session.control
         run_calls = queued.run(control, self.id)
         run_tags = tuple(tags.of_run(control, run_calls[0].run_id))
-        cuts = calls.cuts_of_trace(control, run_calls) + cuts_of_tags([run_tags])
+        cuts = calls.cuts_of_trace(control, run_calls) + tag_model.cuts_of_tags([run_tags])
         warn_if_cut("trace", Bounded(run_calls, cuts))
 
         separate = separate_runs.started_by(control, run_calls)
