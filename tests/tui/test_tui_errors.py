@@ -82,7 +82,7 @@ def test_all_failures_of_a_group_are_retried(failed: Home) -> None:
 def test_a_typed_retry_runs_only_after_a_confirmation(failed: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.run_command("errors retry --type KeyError")
-        await screen.until_shows("runs functions again")
+        await screen.until_shows("can run functions again")
         await screen.press("n")
         assert screen.main_screen.view.view_name == "overview"
 
