@@ -5,8 +5,9 @@ counters of the kernel are read only when the task changes, after a long call, a
 seldom; the memory only after page faults. The worker adds what it sees from outside, such as
 programs that still run (`worker/executors/usage_meter.py`).
 
-The head of a USAGE frame has three numbers for each socket, all since the previous frame: the CPU
-seconds, the bytes by which the memory has grown, and the highest growth in between.
+The head of a USAGE frame has four numbers for each socket, all since the previous frame: the CPU
+seconds, the bytes by which the memory has grown, the highest growth in between, and 1 if that is
+an estimate.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ class Tally:
 
     def add(self, socket: str, seconds: float, faults: int, program_bytes: int = 0) -> None:
         """Add what a task has just used; `program_bytes` is the peak of a program that it ran."""
-        used = self._used.get(socket) or self._used.setdefault(socket, [0.0, 0, 0])
+        used = self._used.get(socket) or self._used.setdefault(socket, [0.0, 0, 0, 0])
         used[0] += seconds
         self._seconds += seconds
 
@@ -67,6 +68,12 @@ class Tally:
 
         if self._seconds >= _REPORTED_SECONDS or perf_counter() >= self._due:
             self.send()
+
+    def add_estimated_program(self, socket: str, size: int) -> None:
+        """Add the peak of a program that could only be estimated."""
+        self._used.setdefault(socket, [0.0, 0, 0, 0])[3] = 1
+        self._due = 0.0
+        self.add(socket, 0.0, 0, size)
 
     def _read_memory(self, seconds: float, faults: int) -> tuple[int, int]:
         """Return the growth since the last reading, and the highest growth in between."""
@@ -140,6 +147,10 @@ class ProcessMeter:
             # The kernel keeps only the largest peak, which may include the pages of this process.
             if programs.ru_maxrss > before.ru_maxrss:
                 program_bytes = max(0, (programs.ru_maxrss << 10) - present_peak())
+            elif programs.ru_minflt > before.ru_minflt and self._socket:
+                touched = (programs.ru_minflt - before.ru_minflt) * mmap.PAGESIZE
+                largest = max(0, (programs.ru_maxrss << 10) - present_peak())
+                self._tally.add_estimated_program(self._socket, min(touched, largest))
 
         self._read_at = now
         if self._socket:

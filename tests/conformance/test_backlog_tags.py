@@ -11,6 +11,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.cuts import titled
 from flowctl.model.ids import new_id
 from flowctl.model.networks.flow import NetworkSpec, SocketSpec
+from flowctl.model.networks.limits import QueueLimits
 from flowctl.output.presenters.queues import PAGES
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
@@ -23,14 +24,16 @@ from tests.support.cluster import until
 class Shop:
     """Two tasks without workers, which take the customer from their hidden inputs."""
 
-    def __init__(self, empty):
+    def __init__(self, empty, **options):
         self.control = empty.control
         self.is_embedded = empty.is_embedded
         self.network = empty.network
         self.queue = empty.queue
 
         sockets = tuple(
-            SocketSpec(name=name, task=name, tags={"customer": "customer"}, hide_input=True)
+            SocketSpec(
+                name=name, task=name, tags={"customer": "customer"}, hide_input=True, **options
+            )
             for name in ("other", "work")
         )
         processors = (replace(stores.processor("a"), sockets=sockets),)
@@ -72,13 +75,15 @@ def test_only_the_due_calls_of_the_queue_are_counted(shop):
 
     counted = shop.count(8)
     assert numbers(counted) == {"customer=big": 6, "shop=ch": 6, "customer=small": 2}
-    assert counted.summary() == "customer=big 75%, shop=ch 75%, customer=small 25%"
+    mark, note = ("", "") if shop.is_embedded else ("~", "estimated from the sends")
+    shares = "customer=big 75%, shop=ch 75%, customer=small 25%"
+    assert counted.summary() == (f"{shares} ({note})" if note else shares)
 
     sheet = PAGES["queue"].sheet(shop.control, shop.queue)
     title, table = sheet.tables[0]
     assert (titled(title, table.cuts), table.rows[0]) == (
-        "Tags of waiting calls",
-        ("customer=big", "6", "75%"),
+        f"Tags of waiting calls; {note}" if note else "Tags of waiting calls",
+        ("customer=big", f"{mark}6", "75%"),
     )
     assert sheet.document["backlog"]["tags"][0] == {"name": "customer", "value": "big", "calls": 6}
 
@@ -105,6 +110,48 @@ def test_a_sample_of_the_newest_sends_says_so(shop, monkeypatch):
     whole = "customer=old 60%, customer=new 40%"
     newest = "customer=new 100% (a sample of 4 of the newest)"
     assert shop.count(10).summary() == (whole if shop.is_embedded else newest)
+
+
+def untagged(count):
+    return [Message.first(new_id(), Value(b"{}")) for _ in range(count)]
+
+
+@pytest.mark.parametrize("way", ["move", "large move", "purge"])
+def test_calls_that_have_left_do_not_lend_their_tags_to_later_ones(shop, monkeypatch, way):
+    shop.send(["gone"] * 3)
+    shop.count(3)
+    if way == "large move":
+        monkeypatch.setattr(queues, "MOST_UNDOABLE", 2)
+    if way == "purge":
+        queues.purge(shop.control, shop.queue)
+    else:
+        queues.move(shop.control, shop.queue, f"{shop.network}.a.other", ())
+
+    shop.publish(untagged(3))
+    shop.send(["new"] * 2)
+    assert numbers(shop.count(5)) == {"customer=new": 2}
+
+
+@pytest.mark.slow
+def test_expired_calls_do_not_lend_their_tags_to_later_ones(stage):  # noqa: F811
+    if stage.is_embedded:
+        pytest.skip("the embedded broker shows its messages")
+    shop = Shop(stage, queue=QueueLimits(ttl=2))
+    shop.send(["gone"] * 3)
+    shop.count(3)
+    shop.count(0)
+
+    shop.publish(untagged(3))
+    assert numbers(shop.count(3)) == {}
+
+
+def test_the_calls_that_a_move_leaves_keep_their_tags(shop):
+    shop.send(["gone"] * 3 + ["stays"] * 2)
+    shop.count(5)
+    queues.move(shop.control, shop.queue, f"{shop.network}.a.other", (), limit=3)
+
+    shop.publish(untagged(3))
+    assert numbers(shop.count(5)) == {"customer=stays": 2}
 
 
 def test_counting_delivers_no_message(shop):
@@ -140,7 +187,8 @@ def test_unrecorded_tags_are_read_only_from_embedded_messages_and_with_the_right
     shop.publish(Message.first(new_id(), Value(b'{"customer": "x"}'), options) for _ in range(2))
     shop.send(["big"] * 2)
     if not shop.is_embedded:
-        assert shop.count(4).summary() == "customer=big 50% (no tags on record for 2 calls)"
+        notes = "estimated from the sends; no tags on record for 2 calls"
+        assert shop.count(4).summary() == f"customer=big 50% ({notes})"
         return
     assert numbers(shop.count(4)) == {"customer=big": 2, "customer=x": 2, "shop=ch": 2}
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from dataclasses import dataclass
 
 from agentd.host.process_memory import whole_mebibytes
@@ -49,10 +49,15 @@ class TaskUsages:
         task.estimated_cpu_seconds += seconds if is_estimated else 0.0
         task.is_used = True
 
+    def add_doubt(self, sockets: Set[str], seconds: float) -> None:
+        """Record CPU time that was counted for one of these tasks, but may be that of any."""
+        for socket in sockets & self._tasks.keys():
+            self._tasks[socket].estimated_cpu_seconds += seconds
+
     def add_peak(self, socket: str, size: float, *, is_estimated: bool) -> None:
         """Record the bytes that a task has had in one executor."""
         task = self._tasks[socket]
-        task.peak = max(task.peak, (size, is_estimated))
+        task.peak = _higher(task.peak, (size, is_estimated))
 
     def set_held(self, executor: object, held: Mapping[str, float], *, is_estimated: bool) -> None:
         """Set the bytes that the tasks have in an executor now."""
@@ -93,8 +98,13 @@ class TaskUsages:
                 self.add_peak(socket, held[socket], is_estimated=is_estimated)
 
 
+def _higher(one: Peak, other: Peak) -> Peak:
+    """Return the higher peak; an estimate may be too low, so either makes the result one."""
+    return max(one[0], other[0]), one[1] or other[1]
+
+
 def _usage(socket: str, task: _Task, memory: int) -> TaskUsage:
-    peak, is_estimated = max(task.peak, task.former_peak)
+    peak, is_estimated = _higher(task.peak, task.former_peak)
     return TaskUsage(
         socket=SocketName(socket),
         cpu_seconds=round(task.cpu_seconds, 3),

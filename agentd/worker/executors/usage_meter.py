@@ -102,6 +102,7 @@ class UsageMeter:
 
         programs = descendant_usage(pid, now) if pid else {}
         self._assigned_cpu = sum(map(procfs.cpu_seconds, [pid, *programs]))
+        self._thread_cpu = procfs.cpu_seconds_of_further_threads(pid)
         self._advances = defaultdict[str, float](float)
         """By socket, CPU seconds from samples that the executor may still report."""
         self._reported = Holdings(procfs.memory(pid))
@@ -111,20 +112,21 @@ class UsageMeter:
     def add_report(self, head: Any) -> None:
         """Add a USAGE frame; user code can write any frame, which must not end the worker."""
         try:
-            report = decoding.convert(head, dict[str, tuple[float, float, float]])
+            report = decoding.convert(head, dict[str, tuple[float, float, float, int]])
         except msgspec.ValidationError as error:
             log.warning("an executor sent an invalid report of its usage: %s", error)
             return
 
         self._sockets.update(report)
-        for socket, (seconds, growth, peak) in report.items():
+        for socket, (seconds, growth, peak, is_guess) in report.items():
             advanced = min(seconds, self._advances[socket])
             self._advances[socket] -= advanced
             self._assigned_cpu += seconds - advanced
             self._usages.add_cpu(socket, seconds - advanced)
 
             before = self._reported.by_socket[socket]
-            self._usages.add_peak(socket, before + peak, is_estimated=self._is_estimated)
+            is_estimated = bool(is_guess) or self._is_estimated
+            self._usages.add_peak(socket, before + peak, is_estimated=is_estimated)
             self._reported.resize(self._reported.size + growth, {socket: 1.0})
             if growth > 0:
                 self._unreported.resize(max(0.0, self._unreported.size - growth), {socket: 1.0})
@@ -188,9 +190,21 @@ class UsageMeter:
 
         for socket in by_time:
             self._usages.add_cpu(socket, 0.0)
+        if not self._is_shared:
+            self._doubt_threads()
         self._busy.clear()
         self._sampled_at = now
         self._rested_at = now + (time.thread_time() - began) / _CPU_SHARE
+
+    def _doubt_threads(self) -> None:
+        """Mark the time of further threads, which the call of another task may have left."""
+        seconds = procfs.cpu_seconds_of_further_threads(self._pid)
+        if seconds - self._thread_cpu < _CPU_ERROR:
+            return
+
+        if len(self._sockets) > 1:
+            self._usages.add_doubt(self._sockets, seconds - self._thread_cpu)
+        self._thread_cpu = seconds
 
     def _shares(self, now: float, calls: Sequence[ActiveCall]) -> Shares:
         """Return the parts of the tasks in the time since the last sample."""

@@ -16,6 +16,7 @@ from typing import NamedTuple
 SELF = Path("/proc/self")
 # Positions in the result of `_stat_fields`.
 _CPU_TIMES = slice(11, 15)
+_OWN_CPU_TIMES = slice(11, 13)
 _START_TIME = 19
 _ARGUMENTS_START = 45
 _ARGUMENTS_END = 46
@@ -86,6 +87,15 @@ def cpu_seconds(pid: int) -> float:
     """Return the CPU time of a process, also a zombie, and of the children that it has reaped."""
     # Workers need it: see `exists`.
     return sum(map(int, _stat_fields(pid)[_CPU_TIMES])) / os.sysconf("SC_CLK_TCK")
+
+
+def cpu_seconds_of_further_threads(pid: int) -> float:
+    """Return the CPU time of all threads of a process but the first, also of those that ended."""
+    # Workers need it: see `exists`.
+    first, whole = (
+        sum(map(int, _stat_fields(path)[_OWN_CPU_TIMES])) for path in (f"{pid}/task/{pid}", pid)
+    )
+    return (whole - first) / os.sysconf("SC_CLK_TCK")
 
 
 def memory(pid: int, *, is_proportional: bool = False) -> int:

@@ -63,6 +63,8 @@ class BacklogTags(Struct, frozen=True, kw_only=True):
     """Whether the numbers of calls are estimated from the examined ones."""
     is_of_newest: bool = False
     """Whether the sample lacks the oldest calls."""
+    is_inferred: bool = False
+    """Whether the ready calls are inferred from the records of sends, as on RabbitMQ."""
 
     def notes(self) -> list[str]:
         """Return why the numbers are not exact."""
@@ -70,6 +72,8 @@ class BacklogTags(Struct, frozen=True, kw_only=True):
         if self.is_sample:
             source = " of the newest" if self.is_of_newest else ""
             notes.append(f"a sample of {self.examined:,}{source}")
+        elif self.is_inferred:
+            notes.append("estimated from the sends")
         if self.unknown:
             notes.append(f"no tags on record for {plural(self.unknown, 'call')}")
         return notes

@@ -200,7 +200,7 @@ class TaskUsage(Struct, frozen=True, kw_only=True):
     cpu_seconds: float = 0.0
     """It only grows, but begins at 0 again after the task was missing in a report."""
     estimated_cpu_seconds: float = 0.0
-    """The part of `cpu_seconds` that was divided by time among tasks that shared an executor."""
+    """The time that tasks sharing an executor have used, and that no measurement separates."""
     memory: int = 0
     """What its calls have added to all executors, and is still in use."""
     peak_memory: int = 0

@@ -1,7 +1,8 @@
 """Finds whose calls wait in a queue, without delivering any message.
 
 The embedded broker gives a sample of its messages. RabbitMQ would have to deliver them, so there
-the calls are those that the database knows: sent in a run, or sent with tags.
+the calls are those that the database knows: sent in a run, or sent with tags. Messages can
+leave without a trace in the database, so these numbers are always estimates.
 
 A call has the tags that it was sent with. For each further name, it has the tags of the call that
 sent it, or else the only value in its run.
@@ -12,6 +13,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from datetime import timedelta
 
 import msgspec
 from msgspec.structs import replace
@@ -25,7 +27,7 @@ from flowctl.model.calls.backlog_tags import (
     count_tags,
 )
 from flowctl.model.calls.messages import Message
-from flowctl.model.calls.tags import Tag, given_rows
+from flowctl.model.calls.tags import Match, Tag, given_rows
 from flowctl.model.calls.waiting_tags import waiting_tags
 from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.summaries import QueueRow
@@ -69,7 +71,9 @@ def _count(control: Control, queue: QueueRow, waiting: int) -> BacklogTags:
 
     sampled = [call for sample in samples for call in sample.calls]
     tags = _tags_of(control, socket, sampled, messages or ())
-    return replace(count_tags(waiting, samples, tags), is_of_newest=is_of_newest)
+    counted = count_tags(waiting, samples, tags)
+    is_inferred = messages is None and bool(counted.tags)
+    return replace(counted, is_of_newest=is_of_newest, is_inferred=is_inferred)
 
 
 def _recorded_samples(
@@ -86,6 +90,7 @@ def _recorded_samples(
     if queue.role == "socket" and track is Track.ALL:
         # Workers take the oldest first, so further tags are of messages that have left.
         sends = search.tagged_sends(queue.name, (), min(ready, NEWEST_SENDS), _SEARCHED_TAGS)
+        sends = _without_departed(control, socket, sends)
         is_of_newest = len(sends) == NEWEST_SENDS < ready
         run_ids = sorted({sent.run_id for sent in sends}, key=lambda run_id: run_id[RANDOM_PART:])
 
@@ -98,6 +103,25 @@ def _recorded_samples(
     # The database does not know which of the calls a worker has fetched.
     ready_share = ready / max(ready, sum(sample.size for sample in samples))
     return [CallSample(some, size * ready_share) for some, size in samples], is_of_newest
+
+
+def _without_departed(control: Control, socket: Socket, sends: list[Match]) -> list[Match]:
+    """Leave out the sends that have expired in the queue or were moved, which no call records."""
+    if ttl := socket.spec.queue.ttl:
+        oldest = control.clock.now() - timedelta(seconds=ttl)
+        sends = [sent for sent in sends if sent.at > oldest]
+
+    for entry in control.store.journal.entries(network=socket.network):
+        is_from_queue = entry.objects[:1] == (f"queue/{socket.queue}",)
+        if entry.action != "move" or entry.undone_by or not is_from_queue:
+            continue
+
+        if entry.shift:
+            moved = set(entry.shift.ids)
+            sends = [sent for sent in sends if sent.run_id not in moved]
+        else:  # a large move names no messages
+            sends = [sent for sent in sends if sent.at > entry.at]
+    return sends
 
 
 def _tags_of(

@@ -16,7 +16,7 @@ from datetime import datetime
 from flowctl.broker.base import Depth
 from flowctl.features.monitoring.jobs.call_counter import CallCounter
 from flowctl.features.monitoring.jobs.send_learner import SendLearner
-from flowctl.features.monitoring.jobs.task_usage import CpuCounter, memory_peaks
+from flowctl.features.monitoring.jobs.task_usage import CpuCounter, GapFinder, memory_peaks
 from flowctl.features.monitoring.jobs.traffic import TrafficMeter
 from flowctl.model.addresses import QueueName, address_of, is_dead
 from flowctl.model.cluster.fleet import Agent, Worker
@@ -46,6 +46,7 @@ class Sampler:
         self._meter = TrafficMeter(control)
         self._learner = SendLearner(control)
         self._cpu = CpuCounter()
+        self._gaps = GapFinder()
         self._call_counter = CallCounter(control, term, (self._meter, self._learner))
         self._last: dict[Series, tuple[float, float]] = {}
         """The value that was stored last, and its monotonic time."""
@@ -72,7 +73,9 @@ class Sampler:
             for (kind, name, metric), value in fresh.items()
         ] + self._meter.samples(now, snapshot.model, snapshot.depths)
         samples += self._learner.run(now, snapshot.model.sockets)
-        samples += self._cpu.samples(now, snapshot.fleet.workers) if is_complete else []
+        if is_complete:
+            samples += self._cpu.samples(now, snapshot.fleet.workers)
+            samples += self._gaps.samples(now, snapshot.fleet.workers, snapshot.model.sockets)
         if samples:
             self._control.store.scheduling.sample(samples)
 

@@ -3,15 +3,22 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 
 from flowctl.features.monitoring.rules.stalls import REPORTING
-from flowctl.features.monitoring.rules.task_usage import CPU, ESTIMATED_CPU, ESTIMATED_PEAK, PEAK
+from flowctl.features.monitoring.rules.task_usage import (
+    CPU,
+    ESTIMATED_CPU,
+    ESTIMATED_PEAK,
+    GAP,
+    PEAK,
+)
 from flowctl.model.addresses import queue_of
 from flowctl.model.cluster.fleet import TaskUsage, Worker
 from flowctl.model.cluster.placement import Fleet
 from flowctl.model.cluster.reports import Sample
+from flowctl.model.networks.flow import Socket
 
 
 class CpuCounter:
@@ -48,6 +55,40 @@ class CpuCounter:
             for (queue, metric), value in seconds.items()
             if value > 0
         ]
+
+
+class GapFinder:
+    """Finds the tasks of which the samples may lack a part.
+
+    The last report of a worker ends with its process. A new leader does not know how much of the
+    first reports was counted before.
+    """
+
+    def __init__(self) -> None:
+        self._last: Sequence[Worker] | None = None
+
+    def samples(
+        self, now: datetime, workers: Sequence[Worker], sockets: Iterable[Socket]
+    ) -> list[Sample]:
+        """Return a mark for each task of the workers whose reports were missed."""
+        if self._last is None:
+            missed = [worker for worker in workers if _has_run_calls(worker)]
+        else:
+            running = set(map(_process, workers))
+            missed = [old for old in self._last if old.pid and _process(old) not in running]
+        self._last = workers
+
+        processors = {(worker.network, worker.processor) for worker in missed}
+        return [
+            Sample(at=now, kind="queue", object=socket.queue, metric=GAP, value=1)
+            for socket in sockets
+            if (socket.network, socket.processor) in processors
+        ]
+
+
+def _has_run_calls(worker: Worker) -> bool:
+    report = worker.call_report
+    return bool(worker.restarts or (report and (report.ended or report.task_usage)))
 
 
 def _process(worker: Worker) -> tuple[str, int]:

@@ -10,11 +10,13 @@ from flowctl.model.cluster.reports import Sample
 
 CPU = "cpu_seconds"
 ESTIMATED_CPU = "estimated_cpu_seconds"
-"""Both count the time since the previous sample; the second is a part of the first."""
+"""Both count the time since the previous sample; the second is what may be of another task."""
 PEAK = "peak_memory"
 ESTIMATED_PEAK = "estimated_peak_memory"
 """Levels in bytes, of which a task has one or the other."""
-METRICS = (CPU, ESTIMATED_CPU, PEAK, ESTIMATED_PEAK)
+GAP = "usage_gap"
+"""Marks that reports on the task may have been missed since the previous sample."""
+METRICS = (CPU, ESTIMATED_CPU, PEAK, ESTIMATED_PEAK, GAP)
 _TOLERATED = 0.1
 """The estimated part of the CPU time up to which the whole counts as measured."""
 
@@ -38,11 +40,14 @@ def total(samples: Iterable[Sample]) -> Usage:
         values[sample.metric].append(sample.value)
 
     cpu_seconds = sum(values[CPU])
-    measured_peak = max(values[PEAK], default=0.0)
-    estimated_peak = max(values[ESTIMATED_PEAK], default=0.0)
+    peaks = values[PEAK] + values[ESTIMATED_PEAK]
+    has_gap = bool(values[GAP])
+    if has_gap and not (cpu_seconds or peaks):
+        return UNKNOWN
+
     return Usage(
         cpu_seconds=round(cpu_seconds, 3),
-        peak_memory=int(max(measured_peak, estimated_peak)),
-        is_cpu_estimated=sum(values[ESTIMATED_CPU]) > _TOLERATED * cpu_seconds,
-        is_memory_estimated=estimated_peak > measured_peak,
+        peak_memory=int(max(peaks, default=0)),
+        is_cpu_estimated=has_gap or sum(values[ESTIMATED_CPU]) > _TOLERATED * cpu_seconds,
+        is_memory_estimated=has_gap or bool(values[ESTIMATED_PEAK]),
     )

@@ -11,6 +11,8 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 
+from msgspec.structs import replace
+
 from flowctl.features.monitoring.rules import task_usage
 from flowctl.features.monitoring.rules.live import SILENT, STALLED, PlugLive, ProcessorLive
 from flowctl.features.monitoring.services.card_numbers import CardMeter
@@ -20,7 +22,9 @@ from flowctl.model.addresses import QueueName
 from flowctl.model.cluster import queue_ages
 from flowctl.model.cluster.charts import Traffic, percentiles
 from flowctl.model.cluster.queue_ages import Arrival, oldest_arrival
+from flowctl.model.cluster.reports import Sample
 from flowctl.model.networks.flow import Topology
+from flowctl.model.networks.name_history import NameHistory
 from flowctl.model.networks.naming import with_queue
 from flowctl.model.summaries import TaskLoad
 from flowctl.portable.tasks.application_names import is_for_other_tasks
@@ -52,9 +56,11 @@ class TaskMeter:
     def __init__(self) -> None:
         self._cards: dict[str, CardMeter] = defaultdict(CardMeter)
         self._samples = SampleCache()
+        self._names = NameHistory(())
 
     def measure(self, control: Control, network: str = "") -> list[TaskLoad]:
         """Return the tasks of a network, or of all, those that cause trouble first."""
+        self._names = control.store.renaming.history()
         chosen = scope(control, network)
         names = [
             record.name for record in control.store.flows.networks() if chosen in ("", record.name)
@@ -71,7 +77,7 @@ class TaskMeter:
         readers |= {plug.queue: plug.spec.target for plug in with_queue(topology.plugs)}
 
         traffic: dict[str, Traffic] = defaultdict(Traffic)
-        for sample in self._samples.read(control, "queue", [*readers], ["traffic"], now - RECENT):
+        for sample in self._recent(control, [*readers], ["traffic"], now):
             traffic[readers[QueueName(sample.object)]].add(sample.traffic or Traffic())
         # A call that fails outside a worker, as by a deadline, has a record but no sample.
         for row in control.store.traffic.recent_failures.failed(network, now - RECENT):
@@ -126,9 +132,25 @@ class TaskMeter:
     ) -> dict[str, task_usage.Usage]:
         """Return the recent CPU time and memory by the queues of sockets."""
         queues = [socket.queue for socket in topology.sockets]
-        samples = self._samples.read(control, "queue", queues, task_usage.METRICS, now - RECENT)
+        samples = self._recent(control, queues, task_usage.METRICS, now)
         by_queue = group_by(samples, lambda sample: sample.object)
         return {queue: task_usage.total(of_queue) for queue, of_queue in by_queue.items()}
+
+    def _recent(
+        self, control: Control, queues: Sequence[QueueName], metrics: Sequence[str], now: datetime
+    ) -> list[Sample]:
+        """Return the recent samples of queues, also those that were taken under former names."""
+        since = now - RECENT
+        former = self._names.former(queues)
+        names = [*queues, *(name for name, (_, at) in former.items() if at >= since)]
+
+        samples = self._samples.read(control, "queue", names, metrics, since)
+        return [
+            replace(sample, object=former[QueueName(sample.object)][0])
+            if sample.object in former
+            else sample
+            for sample in samples
+        ]
 
 
 def _is_unused_default(task: TaskLoad) -> bool:

@@ -75,7 +75,7 @@ def _share_percent(task: TaskLoad) -> float | None:
 def _usage(task: TaskLoad, text: str, *, is_estimated: bool) -> str:
     if task.cpu_seconds is None:
         return "?" if task.p50 or task.share else NOTHING
-    return f"~{text}" if is_estimated and not text.startswith("<") else text
+    return f"~{text}" if is_estimated else text
 
 
 def _cpu(task: TaskLoad) -> str:
@@ -90,7 +90,7 @@ def _memory(task: TaskLoad) -> str:
 
 _LEAST_CPU = 0.1
 """Executors report less CPU time only with a later call."""
-_ESTIMATES = "~ estimated: tasks shared an executor, or an older worker has not measured its calls"
+_ESTIMATES = "~ estimated: tasks shared an executor, or a part was not measured"
 _RETRYING = Field("retrying", show=number, right=True, wide=True, title="RETRY")
 TASKS = (
     Field("name", title="TASK"),

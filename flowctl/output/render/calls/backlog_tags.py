@@ -16,7 +16,7 @@ TITLE = "Tags of waiting calls"
 
 def table(counted: BacklogTags, now: datetime) -> Table:
     """Return a row for each tag; the cuts say how the numbers were found."""
-    mark = "~" if counted.is_sample else ""
+    mark = "~" if counted.is_sample or counted.is_inferred else ""
     fields = (
         Field("tag", str),
         Field("calls", right=True, text=lambda tag: f"{mark}{tag.calls:,}"),

@@ -19,7 +19,7 @@ from tests.support.flows import item, plug, route
 
 MIB = 1 << 20
 CODE = """
-import asyncio, os, subprocess, sys, time
+import asyncio, os, subprocess, sys, threading, time
 kept = []
 def burn(seconds):
     end = time.thread_time() + seconds
@@ -42,6 +42,9 @@ def crash(value):
     os.kill(os.getpid(), 9)
 PROGRAM = "import time\\nheld = b'x' * (80 << 20)\\nwhile time.process_time() < 0.3: pass\\n"
 def program(value): subprocess.run([sys.executable, "-c", PROGRAM], check=True)
+def short_program(value): subprocess.run([sys.executable, "-c", "b'x' * (40 << 20)"], check=True)
+def leave_thread(value): threading.Thread(target=burn, args=(0.5,), daemon=True).start()
+def nap(value): time.sleep(1.5)
 def lasting_program(value): subprocess.run([sys.executable, "-c", PROGRAM + "time.sleep(600)"])
 """
 
@@ -124,6 +127,32 @@ def test_each_task_has_its_own_peak_and_cpu_time_with_ended_programs(start: Star
     assert stand.usage("program").peak_memory == pytest.approx(80 * MIB, abs=20 * MIB)
     assert stand.usage("rows").cpu_seconds < 0.03
     assert stand.usage("rows").peak_memory == 0
+    assert not stand.usage("program").is_memory_estimated
+    assert not stand.usage("compute").estimated_cpu_seconds
+
+
+@pytest.mark.slow
+def test_the_peak_of_a_program_after_a_larger_one_is_an_estimate(start: Start) -> None:
+    stand = start()
+    for task in ("program", "short_program", "rows"):
+        stand.run(task)
+    stand.stop()
+
+    assert stand.usage("short_program").is_memory_estimated
+    assert 0 < stand.usage("short_program").peak_memory < 60 * MIB
+    assert not stand.usage("rows").is_memory_estimated
+
+
+@pytest.mark.slow
+def test_the_time_of_a_thread_that_outlasts_its_call_is_an_estimate(start: Start) -> None:
+    stand = start()
+    stand.run("leave_thread")
+    stand.run("nap")
+    stand.stop()
+
+    for task in ("leave_thread", "nap"):
+        used = stand.usage(task)
+        assert used.estimated_cpu_seconds > used.cpu_seconds / 2
 
 
 @pytest.mark.slow
