@@ -79,6 +79,9 @@ def _usage(task: TaskLoad, text: str, *, is_estimated: bool) -> str:
 
 
 def _cpu(task: TaskLoad) -> str:
+    if task.is_cpu_estimated and not task.cpu_seconds:  # all of it may have been missed
+        return "?"
+
     text = duration(task.cpu_seconds) if (task.cpu_seconds or 0.0) >= _LEAST_CPU else "<0.1s"
     return _usage(task, text, is_estimated=task.is_cpu_estimated)
 

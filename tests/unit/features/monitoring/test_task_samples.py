@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from flowctl.features.monitoring.jobs.task_usage import CpuCounter, GapFinder
-from flowctl.features.monitoring.rules.task_usage import CPU, GAP, UNKNOWN, total
+from flowctl.features.monitoring.rules.task_usage import CPU, GAP, PEAK, UNKNOWN, total
 from flowctl.features.monitoring.services.task_loads import TaskMeter
+from flowctl.features.monitoring.text import top
 from flowctl.model.cluster.fleet import CallReport, TaskUsage
 from flowctl.model.cluster.reports import Sample
 from flowctl.services.control import Control
@@ -70,3 +71,17 @@ def test_a_task_keeps_its_figures_when_its_app_is_renamed(control: Control) -> N
 
     tasks = TaskMeter().measure(control, "market")
     assert [task.cpu_seconds for task in tasks if task.cpu_seconds] == [5]
+
+
+def test_top_marks_small_estimates_and_missed_time(control: Control) -> None:
+    stores.apply(control.store, stores.shop())
+    (socket,) = control.store.flows.sockets("shop", "store")
+    now = control.clock.now()
+    missed = [
+        Sample(at=now, kind="queue", object=socket.queue, metric=m, value=0) for m in (GAP, PEAK)
+    ]
+    control.store.scheduling.sample(missed)
+
+    tasks = [task for task in TaskMeter().measure(control) if task.name == socket.name]
+    (row,) = top.task_loads(tasks, now).rows
+    assert {"?", "~<1 MiB"} <= set(row)
