@@ -75,10 +75,13 @@ def _share_percent(task: TaskLoad) -> float | None:
 def _usage(task: TaskLoad, text: str, *, is_estimated: bool) -> str:
     if task.cpu_seconds is None:
         return "?" if task.p50 or task.share else NOTHING
-    return f"~{text}" if is_estimated and not text.startswith("<") else text
+    return f"~{text}" if is_estimated else text
 
 
 def _cpu(task: TaskLoad) -> str:
+    if task.is_cpu_estimated and not task.cpu_seconds:  # all of it may have been missed
+        return "?"
+
     text = duration(task.cpu_seconds) if (task.cpu_seconds or 0.0) >= _LEAST_CPU else "<0.1s"
     return _usage(task, text, is_estimated=task.is_cpu_estimated)
 
@@ -90,7 +93,7 @@ def _memory(task: TaskLoad) -> str:
 
 _LEAST_CPU = 0.1
 """Executors report less CPU time only with a later call."""
-_ESTIMATES = "~ estimated: tasks shared an executor, or an older worker has not measured its calls"
+_ESTIMATES = "~ estimated: tasks shared an executor, or a part was not measured"
 _RETRYING = Field("retrying", show=number, right=True, wide=True, title="RETRY")
 TASKS = (
     Field("name", title="TASK"),
