@@ -360,6 +360,8 @@ class FailureGroup(Struct, frozen=True):
     error: str
     """The message of the latest failure."""
     latest: Call | None = None
+    messages: int = 1
+    """The number of different messages among its calls."""
 
     @property
     def name(self) -> str:
@@ -373,6 +375,9 @@ class LatestFailure(Struct, frozen=True):
     call: Call
     given: Value | None
     calls: int
+    all_calls: int
+    """The failures with any socket and exception, also of groups that are not listed."""
+    all_groups: int
 
 
 class FailedCall(Struct, frozen=True):

@@ -69,7 +69,7 @@ def test_failures_are_counted_by_socket_and_exception_beyond_the_limit(store: St
 
     failed = CallFilter(network="shop", status=(CallStatus.FAILED,), limit=1)
     counts = store.failure_groups.count(failed)
-    assert list(counts.items()) == [("a", 3), ("other-socket", 1), ("rare", 1)]
+    assert list(counts.items()) == [("a", (3, 3)), ("other-socket", (1, 1)), ("rare", (1, 1))]
 
 
 def test_retried_failures_are_left_out_before_the_limit(store: Store) -> None:
@@ -85,7 +85,7 @@ def test_retried_failures_are_left_out_before_the_limit(store: Store) -> None:
 
     unretried = CallFilter(is_unretried=True, limit=3)
     assert ids(store.traffic.calls.page(unretried)[0]) == ["replayed", "same-id", "open"]
-    assert store.failure_groups.count(unretried) == {"replayed": 3}
+    assert store.failure_groups.count(unretried) == {"replayed": (3, 3)}
 
 
 def test_the_calls_of_a_plug_are_selected_before_the_limit(store: Store) -> None:

@@ -1,12 +1,17 @@
 """What failed, summed: into the calls, back into the queues, forgotten."""
 
+from datetime import timedelta
+
 import pytest
 
+from flowctl.features.monitoring.views.matching_failures import matching_calls
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import cancellations, failed_calls
+from flowctl.output.render.calls.activity import failure_lines
+from flowctl.output.render.calls.failures import explanation_text
+from flowctl.services.calls import activity, cancellations, failed_calls, failures
 from flowctl.services.queues import queues
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.widgets.textual_internals import cells
@@ -76,6 +81,109 @@ def test_all_failures_of_a_group_are_retried(failed: Home) -> None:
     bodies = {message.body for message in queues.peek(failed.control, "shop.parse.do")}
     assert bodies == {b"[0]", b"[1]", b"[2]"}
     assert len(queues.peek(failed.control, "shop.mail.do")) == 1
+
+
+def record(home: Home, errors: list[tuple[str, str]]) -> None:
+    """Record a failed call for each exception and message, the oldest first."""
+    flows = home.control.store.flows
+    queues.declare(home.control, queues.specs_of(flows.sockets(), flows.plugs()))
+    batch = []
+    for number, (kind, message) in enumerate(errors):
+        made = stores.finished_commit(
+            f"{number:032x}", socket="parse.do", status=CallStatus.FAILED, run_id=f"{number:032x}",
+            failure=Failure(type=kind, message=message),
+            received_at=stores.NOON + timedelta(seconds=number),
+        )  # fmt: skip
+        made.given = keep(Value(b"[%d]" % number))
+        batch.append(made)
+    home.control.store.traffic.recorder.commit(batch)
+
+
+CHARGES = [("RuntimeError", "card stolen")] * 2 + [("RuntimeError", "gateway down")] * 3
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("terms", "numbers"), [("gateway", [2, 3, 4]), ("stolen", [0, 1]), ("!gate calls>1", [0, 1])]
+)
+def test_a_retry_under_a_filter_covers_only_matching_calls(
+    home: Home, terms: str, numbers: list[int]
+) -> None:
+    record(home, CHARGES)
+
+    async def play(screen: Screen) -> None:
+        screen.main_screen.command_line.run("errors")
+        await screen.until_shows("2 different")
+        await screen.press("/")
+        await screen.type(terms)
+        await screen.press("enter")
+        await screen.until_shows(f"1 error, {len(numbers)} calls")
+        await screen.press("Q")
+        await screen.until_shows(f"{len(numbers)} calls matching the filter")
+        assert "--type" not in screen.text
+        await screen.press("y")
+        await screen.until_shows(f"{len(numbers)} calls retried")
+
+    home.play(play, size=(120, 30))
+    bodies = {message.body for message in queues.peek(home.control, "shop.parse.do")}
+    assert bodies == {b"[%d]" % number for number in numbers}
+
+
+@pytest.mark.slow
+def test_a_filter_of_many_calls_is_kept_for_opening_and_deleting(home: Home) -> None:
+    record(home, [("KeyError", "needle")] * 260 + [("KeyError", "hay")])
+
+    async def play(screen: Screen) -> None:
+        screen.main_screen.command_line.run("errors shop /needle")
+        await screen.until_shows("1 error, 260 calls")
+        await screen.press("enter")
+        await screen.until_shows("260 of 261 calls")
+        await screen.press("escape", "escape")
+        await screen.until_shows("1 error, 260 calls")
+        await screen.press("D")
+        await screen.until_shows("type parse.do KeyError to confirm")
+        assert "260 calls matching the filter" in screen.text
+        await screen.type("parse.do KeyError")
+        await screen.press("enter")
+        await screen.until_shows("260 failures deleted")
+
+    home.play(play, size=(80, 24))
+    [left] = failed_calls.failures(home.control, failed_calls.Choice())
+    assert failures.message_of(left) == "hay"
+
+
+@pytest.mark.slow
+def test_a_group_says_that_its_messages_differ(home: Home) -> None:
+    record(home, [("KeyError", "id"), ("KeyError", "id"), *CHARGES])
+    mixed, alike = map(explanation_text, failures.explain(home.control, failed_calls.Choice())[0])
+    assert "the failed calls have 2 different messages" in mixed
+    assert "different messages" not in alike
+
+    async def play(screen: Screen) -> None:
+        screen.main_screen.command_line.run("errors")
+        await screen.until_shows("2 different")
+        await screen.press("Q")
+        await screen.until_shows("2 calls: card stolen")
+        assert "5 calls, 2 different messages" in screen.text
+
+    home.play(play, size=(80, 24))
+
+
+def test_other_calls_do_not_replace_matching_ones_that_are_gone(home: Home) -> None:
+    record(home, CHARGES[:2])
+    stolen = failed_calls.failures(home.control, failed_calls.Choice())
+
+    assert matching_calls(home.control, stolen, "gateway", "gateway down") == []
+    assert matching_calls(home.control, stolen, "calls>1", "gateway down") == stolen
+
+
+def test_the_latest_failures_count_those_that_are_not_listed(home: Home) -> None:
+    record(home, [(f"Error{number}", "no") for number in range(10)])
+    latest = activity.failures(home.control, activity.Subject("shop"))
+
+    texts = [row.text for row in failure_lines([(group, None) for group in latest], 80, 20)]
+    assert texts[0] == "the newest 5 of 10 errors; `:errors` lists all"
+    assert sum(text.startswith("10") and "of the failures" in text for text in texts) == 5
 
 
 @pytest.mark.slow

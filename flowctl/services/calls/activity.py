@@ -62,11 +62,17 @@ def failures(control: Control, subject: Subject) -> list[LatestFailure]:
         )
     ]
     now = control.clock.now()
-    groups.sort(key=lambda group: group[0].received_at or group[0].finished_at or now, reverse=True)
-    del groups[_GROUPS:]
+    groups.sort(
+        key=lambda group: group.newest.received_at or group.newest.finished_at or now, reverse=True
+    )
+    all_calls = sum(group.calls for group in groups)
 
-    inputs = _inputs(control, [call for call, _ in groups])
-    return [LatestFailure(call, inputs.get(call.id), count) for call, count in groups]
+    listed = groups[:_GROUPS]
+    inputs = _inputs(control, [group.newest for group in listed])
+    return [
+        LatestFailure(call, inputs.get(call.id), calls, all_calls, len(groups))
+        for call, calls, _ in listed
+    ]
 
 
 def failed_call(control: Control, call: Call) -> FailedCall:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from typing import NamedTuple
 
 from msgspec import Struct, structs
 
@@ -50,6 +51,15 @@ class Choice(Struct, frozen=True, kw_only=True):
     """Whether to include failures that were already retried in their run."""
 
 
+class ErrorCount(NamedTuple):
+    """The failures of one socket with one exception."""
+
+    newest: Call
+    calls: int
+    messages: int
+    """The number of different messages."""
+
+
 def failures(control: Control, which: Choice) -> list[Call]:
     """Return the selected failed calls, newest first, at most `limit`.
 
@@ -74,13 +84,13 @@ def failure_pages(control: Control, which: Choice) -> Iterator[list[Call]]:
         yield [call for call in page if which.type in ("", _failure_type(call))]
 
 
-def count_by_error(control: Control, which: Choice) -> list[tuple[Call, int]]:
-    """Return the newest call of each socket and exception, newest first, with the number of all."""
+def count_by_error(control: Control, which: Choice) -> list[ErrorCount]:
+    """Count the failures of each socket and exception, the newest first."""
     counts = control.store.failure_groups.count(_call_filter(control, which))
     newest = {call.id: call for call in control.store.traffic.calls.find(list(counts))}
     return [
-        (newest[call_id], count)
-        for call_id, count in counts.items()
+        ErrorCount(newest[call_id], *numbers)
+        for call_id, numbers in counts.items()
         if call_id in newest and which.type in ("", _failure_type(newest[call_id]))
     ]
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -18,6 +18,7 @@ from flowctl.model.states import CallStatus
 from flowctl.model.summaries import FailureGroup
 from flowctl.planning.causes.explaining import compare
 from flowctl.services.calls import failed_calls
+from flowctl.services.calls.failed_calls import ErrorCount
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 from flowctl.services.queues import backlog
@@ -45,13 +46,24 @@ def groups(control: Control, network: str = "", within: CallFilter = _ANY) -> li
     chosen = scope(control, network)
     summed = _by_kind(control, failed_calls.Choice(filter=replace(within, network=chosen)))
     letters = _letters(control, chosen)
-    shown = [_group(newest, count, letters) for newest, count in summed.values()]
+    shown = [_group(count, letters) for count in summed.values()]
     shown_sockets = {(group.network, group.socket) for group in shown}
     return shown + [
         FailureGroup(name, socket, "", 0, count, None, "calls no longer on record")
         for (name, socket), count in (letters or {}).items()
         if count and (name, socket) not in shown_sockets and within == _ANY
     ]
+
+
+def narrowed(group: FailureGroup, calls: Sequence[Call]) -> FailureGroup:
+    """Return a group that consists of only these of its calls, of which the first is the newest."""
+    count = ErrorCount(calls[0], len(calls), len({*map(message_of, calls)}))
+    return replace(_group(count, None), letters=group.letters)
+
+
+def as_row(call: Call) -> FailureGroup:
+    """Return a failed call in the form of a group, without numbers."""
+    return _group(ErrorCount(call, 0, 1), None)
 
 
 def kind_of(call: Call) -> ErrorKind:
@@ -64,23 +76,32 @@ def message_of(call: Call) -> str:
     return call.failure.message if call.failure else ""
 
 
-def _by_kind(control: Control, which: failed_calls.Choice) -> dict[ErrorKind, tuple[Call, int]]:
-    """Return the newest call of each kind of error, and the number of all."""
-    by_kind: dict[ErrorKind, tuple[Call, int]] = {}
+def _by_kind(control: Control, which: failed_calls.Choice) -> dict[ErrorKind, ErrorCount]:
+    """Count the failures of each kind of error."""
+    by_kind: dict[ErrorKind, ErrorCount] = {}
     # The database tells a reserved type that a task has raised from flowctl's own.
-    for call, count in failed_calls.count_by_error(control, which):
-        newest, newer = by_kind.get(kind_of(call), (call, 0))
-        by_kind[kind_of(call)] = newest, newer + count
+    for call, calls, messages in failed_calls.count_by_error(control, which):
+        newer = by_kind.get(kind_of(call), ErrorCount(call, 0, 0))
+        by_kind[kind_of(call)] = ErrorCount(
+            newer.newest, newer.calls + calls, newer.messages + messages
+        )
     return by_kind
 
 
-def _group(
-    newest: Call, count: int, letters: Mapping[tuple[str, SocketName], int] | None
-) -> FailureGroup:
+def _group(count: ErrorCount, letters: Mapping[tuple[str, SocketName], int] | None) -> FailureGroup:
+    newest, calls, messages = count
     network, socket, exception = kind_of(newest)
     held = None if letters is None else letters.get((network, socket), 0)
     return FailureGroup(
-        network, socket, exception, count, held, newest.finished_at, message_of(newest), newest
+        network,
+        socket,
+        exception,
+        calls,
+        held,
+        newest.finished_at,
+        message_of(newest),
+        newest,
+        messages,
     )
 
 
@@ -137,14 +158,25 @@ def explain(control: Control, which: failed_calls.Choice) -> tuple[list[Explanat
     The second value names what was left out, if anything.
     """
     by_kind = _by_kind(control, which)
-    kinds = sorted(filter(is_explainable, by_kind), key=lambda kind: -by_kind[kind][1])
+    kinds = sorted(filter(is_explainable, by_kind), key=lambda kind: -by_kind[kind].calls)
     explained = [
-        explain_kind(control, kind, message_of(by_kind[kind][0]), which.filter)
-        for kind in kinds[:MOST_EXPLAINED]
+        _explain_counted(control, by_kind[kind], which.filter) for kind in kinds[:MOST_EXPLAINED]
     ]
     if more := len(kinds[MOST_EXPLAINED:]):
         return explained, f"{more} more of the {len(kinds)} kinds of errors were not explained"
     return explained, ""
+
+
+def _explain_counted(control: Control, count: ErrorCount, within: CallFilter) -> Explanation:
+    explained = explain_kind(control, kind_of(count.newest), message_of(count.newest), within)
+    if count.messages == 1:
+        return explained
+
+    note = (
+        f"the failed calls have {count.messages:,} different messages, and only the latest is "
+        "shown; see flowctl errors ls"
+    )
+    return replace(explained, notes=(note, *explained.notes))
 
 
 def explain_kind(control: Control, kind: ErrorKind, error: str, within: CallFilter) -> Explanation:

@@ -21,11 +21,17 @@ class FailureGroups(Repository):
     """Failures by socket and exception."""
 
     @reading
-    def count(self, call_filter: CallFilter) -> dict[CallId, int]:
-        """Return the number of calls of each group by its newest call; the newest is first."""
+    def count(self, call_filter: CallFilter) -> dict[CallId, tuple[int, int]]:
+        """Return the numbers of calls and of distinct messages of each group, by its newest call.
+
+        The newest is first.
+        """
         position = "STRPOS" if self.database.driver.has_procedures else "INSTR"
         exception = SQL(f"substr(error, 1, {position}(error, ':'))")
-        query = CallRow.select(SQL(_NEWEST), fn.COUNT(SQL("*")))
+        query = CallRow.select(SQL(_NEWEST), fn.COUNT(SQL("*")), fn.COUNT(SQL("DISTINCT error")))
         query = query.where(*conditions_of(self.database, call_filter))
         rows = self.database.rows(query.group_by(CallRow.network, CallRow.socket, exception))
-        return {CallId(text.partition(" ")[2]): calls for text, calls in sorted(rows, reverse=True)}
+        return {
+            CallId(text.partition(" ")[2]): (calls, messages)
+            for text, calls, messages in sorted(rows, reverse=True)
+        }

@@ -129,9 +129,18 @@ class ListView(View):
         """Return the filter and `faults`, if the rows that they select may not all be listed."""
         return (self.grid.filter.text, self.grid.faults) if self._is_long else ("", False)
 
+    def begin_search(self) -> tuple[str, bool]:
+        """Return the filter and `faults` for a reader; it is called again when they change."""
+        self._searched_for = self._row_criteria()
+        return self._searched_for
+
+    def rows_searched(self) -> int:
+        """Return how many rows the reader has tested."""
+        return self.grid.board.searched
+
     def row_search(self, to_board: Callable[[Table], Board] = board) -> RowFilter | None:
         """Return the filter that a reader applies before it cuts a long listing."""
-        text, needs_fault = self._searched_for = self._row_criteria()
+        text, needs_fault = self.begin_search()
         if not (text or needs_fault):
             return None
 
@@ -157,7 +166,7 @@ class ListView(View):
         if self._searched_for is None:
             return
 
-        seconds = self.grid.board.searched / _SEARCHED_PER_SECOND
+        seconds = self.rows_searched() / _SEARCHED_PER_SECOND
         period = self._usual_period and max(self._usual_period, seconds)
         has_other_period = period != self.period
         self.period = period

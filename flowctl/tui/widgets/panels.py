@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from textual import events
 from textual.geometry import Size
 
+from flowctl.base.text.formatting import one_line
 from flowctl.output.render.basics.boxes import box, with_scroll_bar
 from flowctl.output.render.basics.lines import Line, Span, line, wrap_words
 from flowctl.output.render.basics.text_width import size
@@ -16,6 +17,8 @@ from flowctl.tui.widgets.prompt import InputText
 
 _FAR = 10**6
 """More than any number of lines."""
+_LONGEST_COMMAND = 300
+"""Characters that a question shows of a command, which may name thousands of calls."""
 
 
 class Panel(Canvas):
@@ -182,6 +185,8 @@ class Dialog(Panel):
         lines = [row for prompt in self._lines for row in wrap_words(prompt, width)]
         if self._commands:
             first, *others = self._commands
+            if len(first) > _LONGEST_COMMAND:
+                first = one_line(first, _LONGEST_COMMAND)
             others_text = f"  (and {len(others)} more)" if others else ""
             command_line = line(("$ ", Tone.DIM), (f"{first}{others_text}", Tone.NOTE))
             lines += [line(""), *wrap_words(command_line, width)]

@@ -2,19 +2,22 @@
 
 Each row is one such group, named `SOCKET EXCEPTION`. A group without an exception consists of dead
 letters whose calls are not recorded; actions on it go to the queue instead of the calls.
+Under a filter, a group consists of only the calls that match, also for its actions.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
-from flowctl.base.text.formatting import plural
+from flowctl.base.text.formatting import one_line, plural, printable
+from flowctl.features.monitoring.views.matching_failures import matching_calls
 from flowctl.features.monitoring.views.row_panels import charts_panel
 from flowctl.model.addresses import SocketName, address_of, dead_queue, queue_of, socket_prefix
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
-from flowctl.model.summaries import FailedCall
+from flowctl.model.summaries import FailedCall, FailureGroup
 from flowctl.output.render.basics.lines import Line, Span
 from flowctl.output.render.basics.listing import Board, Row, board
 from flowctl.output.render.basics.tones import Tone
@@ -45,6 +48,8 @@ from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.views.calls import retry_all
 
+_NAMED_MESSAGES = 3
+
 
 def _socket_and_exception(target: Target) -> tuple[str, str]:
     socket, _, exception = target.name.partition(" ")
@@ -57,10 +62,28 @@ def _selectors_of(target: Target) -> Selectors:
 
 
 def _calls_of(control: Control, target: Target, *, repeated: bool = False) -> list[Call]:
-    within = _selectors_of(target).applied(control, CallFilter())
-    return failures.of_group(
+    selectors, terms = split_selectors(str(target.document.get("filter", "")))
+    within = selectors.applied(control, CallFilter())
+    failed = failures.of_group(
         control, target.network, *_socket_and_exception(target), within, repeated=repeated
     )
+    if counted := set(target.document.get("matching", ())):
+        return [call for call in failed if call.id in counted]
+    return matching_calls(control, failed, terms, target.document.get("error", ""))
+
+
+def _message_lines(failed: Sequence[Call]) -> list[Line]:
+    """Return the most frequent messages of calls, if they differ."""
+    counts = Counter(map(failures.message_of, failed))
+    if len(counts) < 2:
+        return []
+
+    texts = [f"The calls have {len(counts):,} different messages, most often:"]
+    texts += [
+        f"{plural(calls, 'call')}: {printable(one_line(message, 50))}"
+        for message, calls in counts.most_common(_NAMED_MESSAGES)
+    ]
+    return [row for text in texts for row in warning_lines(text)]
 
 
 def _retry_group(control: Control, target: Target, _argument: str) -> str:
@@ -76,7 +99,9 @@ def _retry_group(control: Control, target: Target, _argument: str) -> str:
 def _retry_preview(control: Control, target: Target) -> list[Line]:
     socket, exception = _socket_and_exception(target)
     if exception:
-        return warning_lines(handled_failures.retry_warning(control, _calls_of(control, target)))
+        failed = _calls_of(control, target)
+        warning = handled_failures.retry_warning(control, failed)
+        return warning_lines(warning) + _message_lines(failed)
     dead = queues.find(control, address_of(target.network, socket), dead=True)
     return warning_lines(handled_failures.letters_warning(control, dead))
 
@@ -93,7 +118,7 @@ def _delete_group(control: Control, target: Target, _argument: str) -> str:
 def _delete_preview(control: Control, target: Target) -> list[Line]:
     _, exception = _socket_and_exception(target)
     failed = _calls_of(control, target, repeated=True) if exception else []
-    return warning_lines(removed_failures.key_warning(control, failed))
+    return warning_lines(removed_failures.key_warning(control, failed)) + _message_lines(failed)
 
 
 def _command_line(verb: str, queue_verb: str) -> Callable[[Target, str], str]:
@@ -111,6 +136,8 @@ def _command_line(verb: str, queue_verb: str) -> Callable[[Target, str], str]:
                 dead_queue(queue_of(target.network, SocketName(socket))),
                 *confirmation,
             )
+        if ids := target.document.get("matching"):
+            return line("flowctl", *scope, "errors", verb, *confirmation, *ids)
         filter_options = "--socket", socket, "--type", exception, *_selectors_of(target).options()
         return line("flowctl", *scope, "errors", verb, *filter_options, *confirmation)
 
@@ -118,7 +145,11 @@ def _command_line(verb: str, queue_verb: str) -> Callable[[Target, str], str]:
 
 
 def _number_of_calls(target: Target) -> str:
-    return _all_calls([target])
+    calls = _all_calls([target])
+    if target.document.get("matching"):
+        calls += " matching the filter"
+    messages = target.document.get("messages", 1)
+    return f"{calls}, {messages:,} different messages" if messages > 1 else calls
 
 
 def _all_calls(targets: Sequence[Target]) -> str:
@@ -173,6 +204,24 @@ class _Reading(NamedTuple):
     board: Board
     latest: Mapping[tuple[str, str], Call]
     """By the network and the name of each group."""
+    matching: Mapping[tuple[str, str], Sequence[Call]]
+    """The calls of those groups of which the filter selects only a part."""
+    searched: int
+    """The number of calls that were tested."""
+
+
+def _matching_parts(
+    control: Control, groups: Sequence[FailureGroup], within: CallFilter, terms: str
+) -> dict[tuple[str, str], list[Call]]:
+    """Return the matching calls of each group that also has others."""
+    parts = {}
+    for group in groups:
+        if group.calls > 1:
+            failed = failures.of_group(control, group.network, group.socket, group.type, within)
+            matching = matching_calls(control, failed, terms, group.error)
+            if 0 < len(matching) < len(failed):
+                parts[group.network, group.name] = matching
+    return parts
 
 
 class Failures(DetailedList):
@@ -189,6 +238,7 @@ class Failures(DetailedList):
     def __init__(self, location: ViewLocation) -> None:
         super().__init__(location)
         self._explanations = Explanations(self, self._show_explanation)
+        self._is_long = True  # a row shows only one of its calls
 
     def panels(self) -> Sequence[RowPanel]:
         """Return the panels about the latest call of the selected error."""
@@ -208,18 +258,24 @@ class Failures(DetailedList):
         """Sum the failures."""
         selected = self.selection()
         explained = self._explanations.of
-        selectors = self.selectors()
+        selectors, terms = split_selectors(self.begin_search()[0])
 
         def read(control: Control) -> _Reading:
-            groups = failures.groups(
-                control, selected.network, selectors.applied(control, CallFilter())
-            )
+            within = selectors.applied(control, CallFilter())
+            groups = failures.groups(control, selected.network, within)
             if selected.processor:
                 groups = [
                     group
                     for group in groups
                     if group.socket.startswith(socket_prefix(selected.processor))
                 ]
+
+            searched = sum(group.calls for group in groups) if terms else 0
+            parts = _matching_parts(control, groups, within, terms) if terms else {}
+            groups = [
+                failures.narrowed(g, part) if (part := parts.get((g.network, g.name))) else g
+                for g in groups
+            ]
 
             latest = {(g.network, g.name): g.latest for g in groups if g.latest}
             run_tags = tags.of_runs(control, {call.run_id for call in latest.values()})
@@ -232,9 +288,16 @@ class Failures(DetailedList):
             return _Reading(
                 with_task_names(board(listed), task_names.short_names(control, selected.network)),
                 latest,
+                parts,
+                searched,
             )
 
         return read
+
+    def rows_searched(self) -> int:
+        """Return how many calls the filter has tested."""
+        reading: _Reading | None = self.reading.value
+        return reading.searched if reading else 0
 
     def count_text(self) -> str:
         """Return the number of the shown errors, and that of their calls."""
@@ -250,7 +313,10 @@ class Failures(DetailedList):
 
     def row_target(self, row: Row) -> Target:
         """Return a group, with the filter that selected its calls."""
-        document = {**row.document, "filter": self.grid.filter.text}
+        reading: _Reading | None = self.reading.value
+        matching = reading.matching.get((row.network, row.name), ()) if reading else ()
+        ids = [call.id for call in matching]
+        document = {**row.document, "filter": self.grid.filter.text, "matching": ids}
         return Target(self.kind, row.name, row.network, document)
 
     def paint_frame(self) -> None:
@@ -288,11 +354,10 @@ class Failures(DetailedList):
         if target is not None:
             exception = _socket_and_exception(target)[1]
             about = Target("failure", target.name, target.network)
+            is_part = target.document["matching"]
+            terms = self.grid.filter.text if is_part else self.selectors().terms()
             self.main_screen.navigation.go(
-                ViewLocation(
-                    "calls" if exception else "peek", about, filter=self.selectors().terms()
-                ),
-                inside=True,
+                ViewLocation("calls" if exception else "peek", about, filter=terms), inside=True
             )
 
     def do_open(self, view_name: str) -> None:

@@ -10,6 +10,7 @@ from flowctl.model.addresses import short_name_of
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.causes import Explanation
 from flowctl.model.calls.values import MAX_LISTED_INPUT, Value
+from flowctl.model.cuts import at_limit
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import Activity, LatestFailure
 from flowctl.output.render.basics.lines import EMPTY, Line, line, wrap_words
@@ -100,17 +101,22 @@ def failure_lines(
     Outer frames are omitted until a failure fits into `height`. The failures have shares instead of
     numbers: they were read earlier than the number that the graph shows, and could contradict it.
     """
-    total = sum(latest.calls for latest, _ in failures)
+    head: list[Line] = []
+    if failures and (groups := failures[0][0].all_groups) > len(failures):
+        cut = at_limit(len(failures), total=groups)
+        head = wrap_words(line((f"{cut.part} errors; `:errors` lists all", Tone.DIM)), width)
+
     blocks = (
-        _lines_of_failure(latest, causes, total, width, height) for latest, causes in failures
+        _lines_of_failure(latest, causes, width, height - len(head)) for latest, causes in failures
     )
-    return [row for block in blocks for row in (*block, EMPTY)][:-1]
+    return head + [row for block in blocks for row in (*block, EMPTY)][:-1]
 
 
 def _lines_of_failure(
-    latest: LatestFailure, explained: Explanation | None, total: int, width: int, height: int
+    latest: LatestFailure, explained: Explanation | None, width: int, height: int
 ) -> Iterator[Line]:
     call = latest.call
+    total = latest.all_calls
     is_low = height < 10
     error = wrap_words(line((_error_text(call, width * (1 if is_low else 3)), Tone.BAD)), width)
     share = f"{percent(latest.calls, total)} of the failures, " if latest.calls < total else ""

@@ -56,11 +56,16 @@ def failures(
         replayed = replayed_text(replays.get(group.latest.id, ())) if group.latest else ""
         return _short(f"{replayed}, {group.error}" if replayed else group.error, now)
 
+    def messages(group: FailureGroup) -> str:
+        return f"{group.messages:,} different" if group.messages > 1 else NOTHING
+
+    groups = list(groups)
     fields = (
         Field("socket", title="TASK"),
         Field("type"),
         Field("calls", right=True, text=lambda group: number(group.calls or group.letters, now)),
         Field("last", show=age),
+        Field("messages", text=messages, wide=all(group.messages == 1 for group in groups)),
         Field("error", text=error, title="LATEST ERROR"),
         Field("run_id", lambda group: group.latest and group.latest.run_id, title="RUN", text=run),
         Field("cause", cause, title="IN COMMON"),
