@@ -13,16 +13,14 @@ from functools import cache, partial
 
 from msgspec import structs
 
-from flowctl.base.clock import within
 from flowctl.base.text.formatting import clock_time
-from flowctl.errors import Denied, NotFound, StateDenied, Unavailable
+from flowctl.errors import NotFound, StateDenied
 from flowctl.model.addresses import (
     QueueName,
     SocketName,
     dead_queue,
     has_socket,
     is_trash,
-    network_of,
     queue_of,
     split_queue,
 )
@@ -47,31 +45,34 @@ from flowctl.services.calls.run_states import Run
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
-from flowctl.services.queues import backlog, stored_calls
+from flowctl.services.queues import stored_calls
 from flowctl.services.records import tags
+from flowctl.services.runs.queue_readings import QueueReadings
 from flowctl.services.waits import waits
 
 ROWS = 20
 _UNTRACKED = "its processor does not record all calls (`track`)"
-_BROKER_TIMEOUT = 2.0
 _MOST_SENT = 1000
 """Calls of a run without a record that get a location."""
-_SHORT_QUEUE = 200
-"""Dead letters up to which a queue is searched for a call; RabbitMQ has to deliver them all."""
 
 
 def find(control: Control, selector: Selector, limit: int = ROWS) -> Bounded[FoundRun]:
     """Return the newest runs that match a selector."""
     matches, cuts = bounded(lambda count: tags.matches(control, selector, count), limit)
-    runs = [describe(control, match) for match in matches]
+    runs = _describe_all(control, matches)
     return Bounded(runs, cuts + _cuts_within(runs))
 
 
 def pages(control: Control, selector: Selector) -> Iterator[Bounded[FoundRun]]:
     """Yield all of them, the newest first."""
     for matches in tags.portions(tags.matches(control, selector, tags.ALL)):
-        runs = [describe(control, match) for match in matches]
+        runs = _describe_all(control, matches)
         yield Bounded(runs, _cuts_within(runs))
+
+
+def _describe_all(control: Control, matches: Sequence[Match]) -> list[FoundRun]:
+    queues = QueueReadings(control)
+    return [describe(control, match, queues) for match in matches]
 
 
 def _cuts_within(runs: Sequence[FoundRun]) -> tuple[Cut, ...]:
@@ -84,16 +85,21 @@ def _cuts_within(runs: Sequence[FoundRun]) -> tuple[Cut, ...]:
     return (*cuts_of_tags(run.tags for run in runs), *of_locations)
 
 
-def describe(control: Control, match: Match) -> FoundRun:
+def describe(control: Control, match: Match, queues: QueueReadings | None = None) -> FoundRun:
     """Return a run with its tags and the locations of its calls that have not finished."""
+    queues = queues or QueueReadings(control)
     runs: list[Run] = []
     with suppress(NotFound):
         runs = run_states.with_continuations(control, run_states.read(control, match.run_id))
 
-    locations = [location for run in runs for location in _unfinished_locations(control, run)]
+    locations = [
+        location for run in runs for location in _unfinished_locations(control, run, queues)
+    ]
     if not locations:
         locations = (
-            _done_locations(control, runs, match) if runs else _unrecorded_locations(control, match)
+            _done_locations(control, runs, match)
+            if runs
+            else _unrecorded_locations(control, match, queues)
         )
     # `RunStatus` is declared by precedence: the first location gives the run its status.
     locations.sort(key=lambda location: [*RunStatus].index(location.status))
@@ -132,11 +138,13 @@ def _done_locations(control: Control, runs: Sequence[Run], match: Match) -> list
     return _with_present_names(control, [_location_of(RunStatus.DONE, last, detail)], [last])
 
 
-def _unrecorded_locations(control: Control, match: Match) -> list[RunLocation]:
+def _unrecorded_locations(
+    control: Control, match: Match, queues: QueueReadings
+) -> list[RunLocation]:
     """Return the locations of a run whose first message no worker has recorded."""
     held = waits.held_calls(control, HeldQuery(run_id=match.run_id), _MOST_SENT)
     locations = _open_locations(control, [*map(waits.call_of_held, held)])
-    return [*locations] or [location_without_record(control, match)]
+    return [*locations] or [location_without_record(control, match, queues)]
 
 
 def _with_present_names(
@@ -158,7 +166,7 @@ def _location_of(status: RunStatus, call: Call, detail: str = "") -> RunLocation
     return RunLocation(status, call.network, call.socket, call.id, detail)
 
 
-def _unfinished_locations(control: Control, run: Run) -> list[RunLocation]:
+def _unfinished_locations(control: Control, run: Run, queues: QueueReadings) -> list[RunLocation]:
     """Return the locations of the calls of a run that have not finished successfully."""
     if run.state.left_out and run.state.status is RunStatus.DONE:
         return []
@@ -169,7 +177,7 @@ def _unfinished_locations(control: Control, run: Run) -> list[RunLocation]:
     locations = [*_open_locations(control, [*recorded, *sent])]
     if not (locations or run.state.has_ended):
         locations = [_waiting_location(control, run)]
-    locations += _failed_locations(control, run.unfinished)
+    locations += _failed_locations(control, run.unfinished, queues)
     locations += [
         _location_of(RunStatus.CANCELLED, call, "a user cancelled the run") for call in dropped
     ]
@@ -233,7 +241,9 @@ def _waiting_location(control: Control, run: Run) -> RunLocation:
     return RunLocation(state.status, "", SocketName(""), "", state.reason)
 
 
-def _failed_locations(control: Control, unfinished: Sequence[Call]) -> Iterator[RunLocation]:
+def _failed_locations(
+    control: Control, unfinished: Sequence[Call], queues: QueueReadings
+) -> Iterator[RunLocation]:
     """Yield the locations of the calls that have failed or were cancelled, and have no retry."""
     statuses = (CallStatus.FAILED, CallStatus.CANCELLED)
     failed_or_cancelled = [
@@ -250,7 +260,7 @@ def _failed_locations(control: Control, unfinished: Sequence[Call]) -> Iterator[
 
     ended = [call for call in failed_or_cancelled if call.id not in retried and not call.is_caught]
     failed = own_failures(ended)
-    dead = _dead_letters(control, failed) if failed else set()
+    dead = _dead_letters(control, failed, queues) if failed else set()
     for call in failed:
         yield _location_of(
             RunStatus.DEAD if call.id in dead else RunStatus.FAILED, call, _reason(call)
@@ -309,27 +319,19 @@ def _open_locations(control: Control, waiting: Sequence[Call]) -> Iterator[RunLo
         yield _location_of(status, call, detail)
 
 
-def _dead_letters(control: Control, failed: Sequence[Call]) -> set[str]:
+def _dead_letters(control: Control, failed: Sequence[Call], queues: QueueReadings) -> set[str]:
     """Return the calls whose messages are dead letters.
 
     For long queues, these are all calls that sent nothing over an error plug.
     """
     present_sockets = renamed_queues.present_sockets(control, failed)
+
     dead_ids = set[str]()
-    queues = {call.id: dead_queue(queue_of(*present_sockets[call.id])) for call in failed}
-
-    with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
-        for queue, depth in backlog.due_depths(control, set(queues.values())).items():
-            of_queue = [call for call in failed if queues[call.id] == queue and depth.ready]
-            letters = {call.id for call in of_queue if not call.outputs}
-            if of_queue and depth.ready <= _SHORT_QUEUE:
-                with suppress(Denied):
-                    control.may_read_messages(network_of(queue))
-                    letters = {
-                        letter.id for letter in backlog.peek(control, queue, limit=_SHORT_QUEUE)
-                    }
-            dead_ids |= letters
-
+    for call in failed:
+        letters = queues.letters(dead_queue(queue_of(*present_sockets[call.id])))
+        is_dead = not call.outputs if letters is None else call.id in letters
+        if is_dead:
+            dead_ids.add(call.id)
     return dead_ids
 
 
@@ -354,7 +356,9 @@ def _removal_reason(control: Control, network: str, kind: str) -> str:
     return f"its {object_names.words(control, network).of(kind)} was removed"
 
 
-def location_without_record(control: Control, match: Match) -> RunLocation:
+def location_without_record(
+    control: Control, match: Match, queues: QueueReadings | None = None
+) -> RunLocation:
     """Return the location of a run whose first message no worker has recorded.
 
     Queues are counted, not read.
@@ -378,7 +382,7 @@ def location_without_record(control: Control, match: Match) -> RunLocation:
         until = f"until {clock_time(timer.due_at if timer else match.at, 'seconds')}"
         return RunLocation(RunStatus.DELAYED, network, socket, run, until)
 
-    if why := _why_unknown(control, match, queue):
+    if why := _why_unknown(control, match, queue, queues or QueueReadings(control)):
         return RunLocation(RunStatus.UNKNOWN, network, socket, "", why)
     return _queued(control, network, socket, run)
 
@@ -390,7 +394,7 @@ def _is_untracked(control: Control, queue: QueueName) -> bool:
     return False
 
 
-def _why_unknown(control: Control, match: Match, queue: QueueName) -> str:
+def _why_unknown(control: Control, match: Match, queue: QueueName, queues: QueueReadings) -> str:
     """Return why a message without a record may not be queued; empty if it is."""
     network, name = split_queue(queue)
     try:
@@ -400,12 +404,11 @@ def _why_unknown(control: Control, match: Match, queue: QueueName) -> str:
         return _removal_reason(control, network, "socket")
 
     if (control.clock.now() - match.at).total_seconds() > queued.RECORDED_WITHIN:
-        with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
-            depth = backlog.due_depths(control, [queue]).get(queue)
-            if not (depth and depth.total):
-                return (
-                    "not on record, and its queue is empty: a worker has just taken it, "
-                    "or its send failed"
-                )
+        depth = queues.depth(queue)
+        if depth is not None and not depth.total:
+            return (
+                "not on record, and its queue is empty: a worker has just taken it, "
+                "or its send failed"
+            )
 
     return ""
