@@ -48,7 +48,7 @@ from flowctl.model.calls.messages import (
 )
 from flowctl.model.calls.values import BYTES, JSON
 from flowctl.model.calls.waits import REASONS
-from flowctl.model.cuts import Cut
+from flowctl.model.cuts import ALL, Cut
 from flowctl.model.ids import CallId, RunId, is_id
 from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket, Track
@@ -594,40 +594,40 @@ def run(control: Control, name: str) -> list[Call]:
 def continuing_runs(
     control: Control, run_calls: Sequence[Call], known_runs: Collection[RunId]
 ) -> list[RunId]:
-    """Return some further runs in which joins by a field have used the values of these calls."""
-    receivers = (_record_of(control, id_) for id_ in _joined_by(control, run_calls)[:_MOST_LINKS])
-    runs = dict.fromkeys(
-        call.run_id for call in receivers if call and call.run_id not in known_runs
-    )
-    return list(runs)[: max(0, _MOST_LINKS + 1 - len(known_runs))]
+    """Return the further runs in which joins by a field have used the values of these calls."""
+    ids = _joined_by(control, run_calls)
+    run_of = {call.id: call.run_id for call in control.store.traffic.calls.find(ids)} if ids else {}
+    runs = dict.fromkeys(run_of[id_] for id_ in ids if id_ in run_of)
+    return [run_id for run_id in runs if run_id not in known_runs]
 
 
-def trace(control: Control, name: str, *, with_senders: bool = True) -> list[Call]:
+def trace(control: Control, name: str) -> list[Call]:
     """Return the calls of `run`, with what joins by a field have connected to it.
 
-    These are the runs in which its values continue, and `with_senders` the values of other runs
-    with their senders.
+    These are the runs in which its values continue, and the values of other runs with their
+    senders. Both are limited; `cuts_of_trace` says what is missing.
     """
-    return with_connected(control, run(control, name), with_senders=with_senders)
+    return with_connected(control, run(control, name))
 
 
-def with_connected(
-    control: Control, run_calls: Sequence[Call], *, with_senders: bool = True
-) -> list[Call]:
-    """Return calls of one run, and what `trace` adds to them."""
+def with_continuing(control: Control, run_calls: Sequence[Call], most: int = ALL) -> list[Call]:
+    """Return calls of one run, and those of at `most` so many runs that continue its values."""
     traffic = control.store.traffic
     traced = list(run_calls)
     runs = {traced[0].run_id}
     unread = list(traced)
 
-    while further := continuing_runs(control, unread, runs):
+    while further := continuing_runs(control, unread, runs)[: most + 1 - len(runs)]:
         runs.update(further)
         unread = [call for run_id in further for call in traffic.calls.run(run_id)]
         traced = unread + traced  # the run that continues comes first
 
-    if not with_senders:
-        return traced
+    return traced
 
+
+def with_connected(control: Control, run_calls: Sequence[Call]) -> list[Call]:
+    """Return calls of one run, and what `trace` adds to them."""
+    traced = with_continuing(control, run_calls, _MOST_LINKS)
     known = {call.id: call for call in traced}
     for other_id in _joined_with(control, traced)[:_MOST_LINKS]:
         while other_id and other_id not in known and (call := _record_of(control, other_id)):

@@ -70,9 +70,10 @@ def with_continuations(control: Control, state: RunState) -> list[Run]:
     """Return a run, and then those in which joins by a field continue its values."""
     records = control.store.traffic.calls
     runs = [Run(state, records.with_status(state.id, _UNFINISHED))]
+    known = {state.id}
     for run in runs:  # it grows during the iteration
-        known = {earlier.state.id for earlier in runs}
         further = calls.continuing_runs(control, run.unfinished, known)
+        known.update(further)
         others = control.store.traffic.runs.states(further).values()
         runs.extend(Run(other, records.with_status(other.id, _UNFINISHED)) for other in others)
     return runs

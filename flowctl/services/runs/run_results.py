@@ -63,7 +63,7 @@ def successors(control: Control, name: str, socket: Socket) -> Iterator[CallId]:
     with suppress(NotFound):  # its first call was cancelled before it had a record
         runs = run_states.with_continuations(control, run_states.read(control, name))
         unread = _superseded_by(call for run in runs for call in run.unfinished)
-    traced = calls.trace(control, name, with_senders=False) if unread else []
+    traced = calls.with_continuing(control, calls.run(control, name)) if unread else []
     if not unread or any(map(_has_finished, _of_socket(control, traced, socket))):
         return
     known = {call.id for call in traced}
@@ -111,7 +111,7 @@ def only_call(control: Control, name: str, socket: Socket) -> Call:
         Refused: there is none for another reason, or there are several.
     """
     own = calls.run(control, name)
-    traced = calls.with_connected(control, own, with_senders=False)
+    traced = calls.with_continuing(control, own)
     later = successors(control, name, socket) if _superseded_by(traced) else ()
     instead = {call.id: call for call_id in later for call in _descent(control, call_id)}
     by_id = {call.id: call for call in traced} | instead

@@ -386,7 +386,7 @@ def _open_runs_from(
     """
     traced: list[Call] = []
     with suppress(NotFound):
-        traced = calls.trace(control, run_id, with_senders=False)
+        traced = calls.with_continuing(control, calls.run(control, run_id))
     runs: dict[RunId, list[Call]] = {run_id: []}
     for call in traced:
         runs.setdefault(call.run_id, []).append(call)
