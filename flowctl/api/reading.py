@@ -26,8 +26,8 @@ from flowctl.model.cuts import Cut
 from flowctl.model.states import CallStatus
 from flowctl.output.presenters import kinds
 from flowctl.output.presenters.queues import message_table
-from flowctl.output.presenters.selection import Selection
-from flowctl.output.render.basics.kinds import kind_of
+from flowctl.output.presenters.selection import KINDS_OF_OPTION, Selection
+from flowctl.output.render.basics.kinds import kind_of, plural_of
 from flowctl.output.render.basics.table import VERSION, Document, Table, builtin, listing, single
 from flowctl.output.render.calls.failures import explanations
 from flowctl.output.render.calls.found_runs import found_table
@@ -45,7 +45,6 @@ MAX_ROWS = 1000
 ROWS = 100
 _LOGS_TIMEOUT = 3.0
 """Seconds to wait for the logs of other hosts."""
-_MORE_ROWS = "the parameter `rows` returns more"
 _NEXT_PAGE = "the parameter `page` returns the next"
 _MORE_OF_KIND = {
     "call": _NEXT_PAGE,
@@ -55,6 +54,9 @@ _MORE_OF_KIND = {
 }
 
 
+_KINDS_OF_PARAMETER = KINDS_OF_OPTION | {"rows": (*KINDS_OF_OPTION["rows"], "approval")}
+
+
 class _Answer(NamedTuple):
     """A document, and why rows may be missing from it."""
 
@@ -62,6 +64,22 @@ class _Answer(NamedTuple):
     cuts: tuple[Cut, ...] = ()
     more: str = "the parameter `limit` returns more"
     """How a client raises the limit."""
+
+
+def _more_rows(rows: int, command: str) -> str:
+    """Return how a client gets more than `rows`; beyond the maximum, only a command does."""
+    if rows < MAX_ROWS:
+        return f"the parameter `rows` returns more, up to {MAX_ROWS:,}"
+    return f"select fewer, or use `flowctl {command}`"
+
+
+def _ignored_parameters(request: Request, kind: str) -> tuple[Cut, ...]:
+    """Return a warning for each parameter that does not apply to the listing of a kind."""
+    return tuple(
+        Cut(f"the parameter `{name}` is ignored for {plural_of(kind)}")
+        for name in request.query_params
+        if name != "network" and kind not in _KINDS_OF_PARAMETER.get(name, ())
+    )
 
 
 def _listed(table: Table, more: str, **other_keys: object) -> _Answer:
@@ -154,7 +172,9 @@ class ReadHandlers:
         )
 
         total = {"total": table.total} if kind == "call" else {}
-        return _listed(table, _MORE_OF_KIND.get(kind, _MORE_ROWS), **total)
+        more = _MORE_OF_KIND.get(kind) or _more_rows(rows, f"ls {plural_of(kind)} -o json")
+        answer = _listed(table, more, **total)
+        return answer._replace(cuts=answer.cuts + _ignored_parameters(request, kind))
 
     def _read_one(self, request: Request, control: Control) -> _Answer:
         kind = _kind_of_request(request)
@@ -237,7 +257,8 @@ def _found_runs(request: Request, control: Control) -> _Answer:
     if not (tags := selector(request.query_params.getlist("tag"))):
         raise InvalidInput("no tag given", remedy="GET /v1/find?tag=order=4711")
     rows = _query_number(request, "rows", search.ROWS, MAX_ROWS)
-    return _listed(found_table(search.find(control, tags, rows), control.clock.now()), _MORE_ROWS)
+    table = found_table(search.find(control, tags, rows), control.clock.now())
+    return _listed(table, _more_rows(rows, "ls runs --tag TAG -o json"))
 
 
 def _versions_of(control: Control, network: str, rows: int) -> _Answer:
@@ -245,7 +266,7 @@ def _versions_of(control: Control, network: str, rows: int) -> _Answer:
     versions = kinds.page(control, "version", Selection(network=network, rows=rows))
     if not versions.names:
         raise NotFound("version", network, remedy="GET /v1/versions lists those of all networks")
-    return _listed(versions, _MORE_ROWS)
+    return _listed(versions, _more_rows(rows, "ls versions -o json"))
 
 
 def _kind_of_request(request: Request) -> str:

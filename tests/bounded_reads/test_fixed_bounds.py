@@ -7,17 +7,26 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from starlette.testclient import TestClient
 
 from flowctl import client
+from flowctl.api import reading
+from flowctl.api.access import Limits
+from flowctl.api.application import application
+from flowctl.client.session import ClientSession
 from flowctl.features.monitoring.services import chart_pages, checks
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.joining import JOINED_BY, JOINED_WITH
+from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.placement import Create
 from flowctl.model.networks.pages import Pin
 from flowctl.model.networks.schedule import Schedule
 from flowctl.model.states import CallStatus
+from flowctl.services.access import tokens
 from flowctl.services.calls import celery_requests, keyed_schedules
+from flowctl.services.calls.known_access import KnownAccess
 from flowctl.services.networks import sockets
+from flowctl.services.runs import run_results, tagged_cancellations
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewLocation
 from tests.bounded_reads.sources import call_id
@@ -166,6 +175,32 @@ def test_a_trace_counts_the_joined_runs_that_it_lacks(
         assert ("without 2 joined runs; see flowctl trace " in output) == (count == 22)
 
 
+@pytest.mark.parametrize("open_number", [0, 21])
+def test_waiting_results_and_cancelling_follow_all_joined_runs(
+    home: Home, open_number: int
+) -> None:
+    control = home.control
+    open_run = call_id(f"other{open_number}")
+    last = call_id("last")
+    sent = stores.outgoing(last, "shop.mail.do", run_id=open_run, parent=open_run)
+    _record(home, RUN)
+    control.store.tags.add([(RUN, "order", "7", "", "shop", "parse.do", RUN)], home.clock.now())
+    for number in range(22):
+        own, other = call_id(f"own{number}"), call_id(f"other{number}")
+        _record(home, own, run_id=RUN, parent=RUN, status=CallStatus.JOINED)
+        outputs = [sent] if other == open_run else []
+        made = stores.finished_commit(other, *outputs, run_id=other, socket="store.do")
+        control.store.traffic.recorder.commit([made])
+        _event(home, "call", own, JOINED_BY, other)
+
+    assert not run_results.RunEnd(control, RUN).check().done
+    assert [run.id for run in tagged_cancellations.open_runs(control, ("order=7",))] == [open_run]
+
+    _record(home, last, run_id=open_run, parent=open_run, socket="mail.do")
+    assert run_results.RunEnd(control, RUN).check().done
+    assert run_results.only_call(control, RUN, sockets.find(control, "mail.do")).id == last
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("view", ["trace", "path"])
 def test_the_cockpit_counts_the_joined_runs_that_it_lacks(home: Home, view: str) -> None:
@@ -208,3 +243,27 @@ def test_celery_lists_a_running_call_behind_those_of_other_hosts(home: Home) -> 
 
     (request,) = celery_requests.active(_node(home))
     assert request["id"].replace("-", "") == RUN
+
+
+# HTTP
+
+
+def test_a_route_names_a_remedy_that_works_and_ignored_parameters(
+    home: Home, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def warnings(path: str) -> str:
+        return api.get(path).raise_for_status().headers.get("Flowctl-Warning", "")
+
+    monkeypatch.setattr(reading, "MAX_ROWS", 2)
+    monkeypatch.setattr(reading, "ROWS", 2)
+    for name in "abc":
+        _record(home, call_id(name))
+    _, secret = tokens.add(home.control.for_user("cli"), "web", Role.VIEWER)
+    server = application(ClientSession(home.settings, home.control), Limits(), KnownAccess())[0]
+    api = TestClient(server, headers={"Authorization": f"Bearer {secret}"})
+
+    assert warnings("/v1/runs?rows=1").endswith("`rows` returns more, up to 2")
+    assert warnings("/v1/runs?rows=2").endswith("use `flowctl ls runs -o json`")
+    assert len(json.loads(_run(home, "ls runs -o json"))["items"]) == 3
+    assert "the parameter `page` is ignored for runs" in warnings("/v1/runs?page=2")
+    assert "ignored" not in warnings("/v1/calls?page=2&network=shop&socket=parse.do")

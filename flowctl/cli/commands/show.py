@@ -33,7 +33,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import ACTIVE, CallStatus
 from flowctl.output.presenters import kinds
-from flowctl.output.presenters.selection import Selection
+from flowctl.output.presenters.selection import KINDS_OF_OPTION, Selection
 from flowctl.output.render.basics.columns import pick_columns, sort_table
 from flowctl.output.render.basics.kinds import address, plural_of
 from flowctl.output.render.basics.layouts import FILE as LAYOUTS
@@ -93,37 +93,6 @@ Agent = Annotated[str, typer.Option("--agent", help="Only objects on this agent.
 
 _UNFINISHED = (*ACTIVE, CallStatus.WAITING)
 _ON_NAMED = "on a named object"
-_CALLS = ("call",)
-_RECORDS = ("call", "run")
-_KINDS_OF_OPTION = {
-    "page": (*_CALLS, "approval", "schedule"),
-    "rows": ("call", "run", "event", "change", "version"),
-    "unfinished": _RECORDS,
-    "ascending": _CALLS,
-    "status": _RECORDS,
-    "waits": ("run",),
-    "run": _CALLS,
-    "input_text": _CALLS,
-    "socket": (*_RECORDS, "schedule"),
-    "since": _RECORDS,
-    "before": _RECORDS,
-    "tag": (*_RECORDS, "schedule"),
-    "ran_by": _RECORDS,
-    "processor": (
-        "socket",
-        "wait",
-        "join",
-        "approval",
-        "deployment",
-        "worker",
-        "call",
-        "version",
-        "rollout",
-    ),
-    "agent": ("deployment", "worker"),
-    "everything": ("queue",),
-}
-"""Options of `ls` that apply only to some kinds, with those kinds."""
 _REMEDY_OF_OPTION = {
     "page": "omit it; for runs, changes and versions, --rows lists more",
     "rows": "omit it",
@@ -174,7 +143,7 @@ def ls(
     for kind in {kind for kind, name in targets if not name}:
         _check_options(ctx, kind)
     if all(name for _, name in targets):
-        given = {_option(name): is_given(ctx, name) for name in _KINDS_OF_OPTION}
+        given = {_option(name): is_given(ctx, name) for name in KINDS_OF_OPTION}
         warn_ignored(session.flags, given | {"--watch": follow}, _ON_NAMED)
     with session.control() as control:
         call_filter = CallFilter(
@@ -221,7 +190,7 @@ def _selected(
 
 def _check_options(ctx: typer.Context, kind: str) -> None:
     """Reject an option that does not apply to a kind, since it would not filter the listing."""
-    for name, accepted in _KINDS_OF_OPTION.items():
+    for name, accepted in KINDS_OF_OPTION.items():
         if kind not in accepted and is_given(ctx, name):
             accepted_plurals = ", ".join(plural_of(accepted_kind) for accepted_kind in accepted)
             raise InvalidInput(

@@ -113,8 +113,7 @@ def _selected_ids(
     """Return the newest `limit` runs that the options select, the oldest first."""
     call_filter = call_selectors.selecting(control, CallFilter(), tag, ran_by)
     ids, cuts = bounded(partial(call_selectors.run_ids, control, call_filter), limit)
-    note = f"more runs match; these are the newest {limit}"
-    report_cuts(session.flags, (cut._replace(note=note) for cut in cuts))
+    report_cuts(session.flags, cuts)
     return [*reversed(ids)]
 
 

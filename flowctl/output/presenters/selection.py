@@ -12,6 +12,38 @@ from flowctl.output.render.basics.searches import RowFilter
 from flowctl.output.render.basics.table import Sheet, Table
 from flowctl.services.control import Control
 
+_CALLS = ("call",)
+_RECORDS = ("call", "run")
+KINDS_OF_OPTION = {
+    "page": (*_CALLS, "approval", "schedule"),
+    "rows": ("call", "run", "event", "change", "version"),
+    "unfinished": _RECORDS,
+    "ascending": _CALLS,
+    "status": _RECORDS,
+    "waits": ("run",),
+    "run": _CALLS,
+    "input_text": _CALLS,
+    "socket": (*_RECORDS, "schedule"),
+    "since": _RECORDS,
+    "before": _RECORDS,
+    "tag": (*_RECORDS, "schedule"),
+    "ran_by": _RECORDS,
+    "processor": (
+        "socket",
+        "wait",
+        "join",
+        "approval",
+        "deployment",
+        "worker",
+        "call",
+        "version",
+        "rollout",
+    ),
+    "agent": ("deployment", "worker"),
+    "everything": ("queue",),
+}
+"""Options of `ls` that apply only to some kinds, with those kinds."""
+
 
 class Selection(Struct, frozen=True, kw_only=True):
     """The filters of a listing; kinds ignore filters that do not apply."""
