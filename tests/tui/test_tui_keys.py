@@ -116,16 +116,16 @@ def test_the_typed_command_of_a_repetition_asks_too() -> None:
     assert not commands.needs_confirmation(["errors", "ls"])
 
 
-def test_a_typed_command_asks_if_its_help_says_that_calls_run_again() -> None:
-    says_again = re.compile(r"(?i)(?<!nothing )\b(runs?|start)( \w+){0,3} again")
+def test_a_typed_command_asks_if_its_help_mentions_that_calls_run_again() -> None:
+    mentions_rerun = re.compile(r"(?i)(?<!nothing )\b(runs?|start)( \w+){0,3} again")
     repeat_no_function = {"rollout abort", "host upgrade", "host passwd", "secret new-key"}
 
     lines = ["queue move", "data emit", "plan --against=24h"]
     for path, command in laws.commands().items():
-        if says_again.search(command.help or "") and path not in repeat_no_function:
+        if mentions_rerun.search(command.help or "") and path not in repeat_no_function:
             lines.append(path)
         options = (
-            one for one in command.params if says_again.search(getattr(one, "help", "") or "")
+            one for one in command.params if mentions_rerun.search(getattr(one, "help", "") or "")
         )
         lines += [f"{path} {name}" for option in options for name in option.opts]
 
