@@ -7,6 +7,7 @@ gives an empty result, not an error.
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import cache
@@ -20,6 +21,11 @@ _OWN_CPU_TIMES = slice(11, 13)
 _START_TIME = 19
 _ARGUMENTS_START = 45
 _ARGUMENTS_END = 46
+
+if sys.platform == "win32":
+    _TICKS_PER_SECOND = 1  # there is no /proc, so all times are 0
+else:
+    _TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 
 
 class Stat(NamedTuple):
@@ -86,7 +92,7 @@ def children(pid: int) -> list[int]:
 def cpu_seconds(pid: int) -> float:
     """Return the CPU time of a process, also a zombie, and of the children that it has reaped."""
     # Workers need it: see `exists`.
-    return sum(map(int, _stat_fields(pid)[_CPU_TIMES])) / os.sysconf("SC_CLK_TCK")
+    return sum(map(int, _stat_fields(pid)[_CPU_TIMES])) / _TICKS_PER_SECOND
 
 
 def cpu_seconds_of_further_threads(pid: int) -> float:
@@ -95,7 +101,7 @@ def cpu_seconds_of_further_threads(pid: int) -> float:
     first, whole = (
         sum(map(int, _stat_fields(path)[_OWN_CPU_TIMES])) for path in (f"{pid}/task/{pid}", pid)
     )
-    return (whole - first) / os.sysconf("SC_CLK_TCK")
+    return (whole - first) / _TICKS_PER_SECOND
 
 
 def memory(pid: int, *, is_proportional: bool = False) -> int:
