@@ -18,7 +18,19 @@ def innermost_frames() -> dict[int, FrameType]:
         gc.disable()
 
     try:
-        return sys._current_frames()  # noqa: SLF001
+        frames = sys._current_frames()  # noqa: SLF001
+        for frame in frames.values() if must_pause else ():
+            _create_outer_frames(frame)
+        return frames
     finally:
         if must_pause:
             gc.enable()
+
+
+def _create_outer_frames(frame: FrameType | None) -> None:
+    """Let `f_back` create its objects now.
+
+    A collection in the middle of that lets the other thread run on and free the frame.
+    """
+    while frame is not None:
+        frame = frame.f_back
