@@ -9,7 +9,6 @@ from typing import cast
 from flowctl.base.config.passwords import Candidates
 from flowctl.base.config.settings import redact
 from flowctl.base.lazy_modules import deferring
-from flowctl.base.system import platforms
 from flowctl.base.system.files import path_in_url
 from flowctl.broker.base import Broker
 from flowctl.errors import Misconfigured
@@ -68,6 +67,8 @@ def embedded_path(url: str) -> Path:
 
 
 def _open_embedded(url: str, name: str, connect_timeout: float) -> Broker:
+    from flowctl.base.system import platforms
+
     if not platforms.HAS_DAEMONS:
         from flowctl.broker.embedded.absent import AbsentBroker
 

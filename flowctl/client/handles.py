@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 from flowctl.base.clock import within
-from flowctl.client.cut_warnings import warn_if_cut
+from flowctl.client import cut_warnings
 from flowctl.client.session import ClientSession
 from flowctl.client.threads import in_thread
 from flowctl.client.values import Duration, timeout_seconds, value_of
@@ -368,7 +368,7 @@ class Handle(handles.Handle[T_co]):
         run_calls = queued.run(control, self.id)
         run_tags = tuple(tags.of_run(control, run_calls[0].run_id))
         cuts = calls.cuts_of_trace(control, run_calls) + tag_model.cuts_of_tags([run_tags])
-        warn_if_cut("trace", Bounded(run_calls, cuts))
+        cut_warnings.warn_if_cut("trace", Bounded(run_calls, cuts))
 
         separate = separate_runs.started_by(control, run_calls)
         return Trace(tuple(run_calls), waits.explain(control, run_calls), run_tags, separate)
@@ -446,5 +446,5 @@ def approvals_of(
             waiting.since,
             waiting.expires_at,
         )
-        for waiting in warn_if_cut("approvals", oldest)
+        for waiting in cut_warnings.warn_if_cut("approvals", oldest)
     ]

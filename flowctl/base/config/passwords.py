@@ -18,7 +18,7 @@ from typing import NamedTuple
 from urllib.parse import quote, unquote
 
 from flowctl.base.regex import lazy_compile
-from flowctl.base.system import file_locks, users
+from flowctl.base.system import users
 from flowctl.base.system.files import DIRECTORY, NOFOLLOW, NONBLOCK, open_atomically, set_owner
 from flowctl.errors import Misconfigured
 
@@ -176,6 +176,8 @@ def _read(file: Path, folder: int | None = None) -> dict[str, _Entry]:
 @contextmanager
 def _edit_entries(file: Path) -> Iterator[dict[str, _Entry]]:
     """Yield the entries, and write them afterwards; other writers wait."""
+    from flowctl.base.system import file_locks  # senders only read
+
     try:
         # Root writes into the folder of the daemons' user, who must not redirect that with a link.
         is_foreign = file.parent.parent.stat().st_uid not in (0, users.own_id())

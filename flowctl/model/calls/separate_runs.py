@@ -12,9 +12,8 @@ from datetime import datetime
 from msgspec import Struct
 
 from flowctl.base.text.formatting import first_of
+from flowctl.model.calls import commits, runs
 from flowctl.model.calls.calls import Event
-from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.runs import RunStatus
 from flowctl.model.ids import RunId
 from flowctl.model.states import CallStatus
 
@@ -29,7 +28,7 @@ class SeparateRun(Struct, frozen=True, kw_only=True):
     """A run that a call of another run has started."""
 
     id: RunId
-    status: RunStatus
+    status: runs.RunStatus
     sender: str
     """The ID of that call."""
 
@@ -45,7 +44,7 @@ class SeparateRuns(Struct, frozen=True):
 NO_SEPARATE_RUNS = SeparateRuns()
 
 
-def started_events(senders: Sequence[Finished], at: datetime) -> list[Event]:
+def started_events(senders: Sequence[commits.Finished], at: datetime) -> list[Event]:
     """Return an event for each of these outcomes that has started runs."""
     return [
         Event(
