@@ -273,9 +273,11 @@ def test_both_distributions_share_their_files_and_can_be_repaired(
     both = Environment(tmp_path / "venv")
     both.uv("install", *VERSIONS, whole)
     assert "flowctl-client" not in both.packages()
-    both.uv("install", *VERSIONS, wheel)
     variables = os.environ | {"FLOWCTL_HOME": str(tmp_path / "home")}
     assert "installation" not in run(both.flowctl, "doctor", env=variables).stdout
+
+    both.uv("install", *VERSIONS, wheel)
+    assert "removing one breaks the other" in run(both.flowctl, "doctor", env=variables).stdout
 
     metadata = next(tmp_path.glob("venv/lib/*/site-packages/flowctl_client-*/METADATA"))
     text = metadata.read_text().replace(f"Version: {flowctl.__version__}", "Version: 0.1")

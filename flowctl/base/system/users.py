@@ -34,11 +34,11 @@ if sys.platform == "win32":
         return Account(name, 0, 0, home) if name and home else None
 
     def find_account(name: str) -> Account | None:
-        """Return None: flowctl uses no other users here."""
+        """Return None: there is no change of the user here."""
         return None
 
     def members_of(group: str) -> list[str] | None:
-        """Return None: flowctl uses no groups here."""
+        """Return None: there are no groups here."""
         return None
 
 else:

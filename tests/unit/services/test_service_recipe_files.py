@@ -84,7 +84,7 @@ def test_links_and_permissions_stay_and_a_failed_write_loses_nothing(
         raise OSError(28, "No space left on device")
 
     with monkeypatch.context() as patch:
-        patch.setattr("os.fchmod", fail)
+        patch.setattr("os.chmod", fail)
         with pytest.raises(InvalidInput, match="No space left"):
             change.write()
     assert (real.read_text(), len(list(tmp_path.iterdir()))) == (RECIPE, 2)

@@ -189,6 +189,7 @@ def later():
     stand.turn_until(lambda: stand.crew.pool.is_idle)
     (executor,) = stand.crew.pool.serving_executors()
     head = {"id": "c1", "task": "rows", "content_type": "application/json", "credits": 0}
+    head["context"] = {"socket": "parse.rows"}
 
     executor.process.send(Kind.CALL, head, b'"await"')
     executor.process.permits.give(1)
