@@ -81,7 +81,7 @@ class SharedPython(Python):
         context = self._context
         if not (context and context.sources):
             return []
-        return [module for name, module in list(sys.modules.items()) if _is_own(context, name)]
+        return [module for name, module in sys.modules.copy().items() if _is_own(context, name)]
 
     def run(self, wire: Wire, call: dict[str, Any], body: bytes) -> Outcome:
         """Run one call; its exception is logged."""

@@ -118,7 +118,7 @@ class Prompt:
 
     def forget_project(self) -> None:
         """Close the apps of the project, and let the next `import` read its files again."""
-        for name, module in list(sys.modules.items()):
+        for name, module in sys.modules.copy().items():
             places = [getattr(module, "__dict__", {}).get("__file__") or ""]
             places += getattr(module, "__dict__", {}).get("__path__") or []
             if any(Path(place).is_relative_to(self._folder) for place in places):

@@ -293,7 +293,7 @@ def _editable_files() -> Iterator[tuple[str, str]]:
 
 def _module_files() -> dict[str, str]:
     """Return the absolute path of each imported module that has a file."""
-    modules = [*sys.modules.items()]
+    modules = [*sys.modules.copy().items()]
     files = ((name, getattr(module, "__dict__", {}).get("__file__")) for name, module in modules)
     return {name: os.path.abspath(file) for name, file in files if isinstance(file, str)}
 

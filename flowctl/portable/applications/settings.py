@@ -46,7 +46,7 @@ def setting_fields(project: str) -> dict[str, Any]:
     values: set[tuple[str, str]] = set()
     paths: dict[str, str] = {}
     modules = {
-        name: module for name, module in list(sys.modules.items()) if _is_in(module, project)
+        name: module for name, module in sys.modules.copy().items() if _is_in(module, project)
     }
 
     for name, value in _settings(modules):
