@@ -26,6 +26,7 @@ import tempfile
 import threading
 import time
 import traceback
+import weakref
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from importlib import import_module, reload
@@ -105,6 +106,10 @@ class ForkedDaemon:
         self._link, self._pidfd = link, pidfd
         self._lock = threading.Lock()
 
+        # In a cycle of references, the socket would be finalized before a `__del__`, and warn.
+        weakref.finalize(self, link.close).atexit = False
+        weakref.finalize(self, os.close, pidfd).atexit = False
+
     def poll(self) -> int | None:
         with self._lock:
             if self.returncode is None and _is_readable(self._link.fileno(), 0):
@@ -127,10 +132,6 @@ class ForkedDaemon:
 
     def kill(self) -> None:
         self.send_signal(signal.SIGKILL)
-
-    def __del__(self) -> None:
-        self._link.close()
-        os.close(self._pidfd)
 
 
 DaemonProcess = ForkedDaemon | subprocess.Popen[bytes]
