@@ -134,8 +134,6 @@ def test_calls_that_have_left_do_not_lend_their_tags_to_later_ones(shop, monkeyp
 
 @pytest.mark.slow
 def test_expired_calls_do_not_lend_their_tags_to_later_ones(stage):  # noqa: F811
-    if stage.is_embedded:
-        pytest.skip("the embedded broker shows its messages")
     stage.control.broker.delete_all([stage.queue])  # RabbitMQ keeps the limits of a queue
     shop = Shop(stage, queue=QueueLimits(ttl=4))
     shop.send(["gone"] * 3)
