@@ -11,19 +11,21 @@ _COLLECTS_IN_ALLOCATIONS = sys.version_info < (3, 12)
 
 def innermost_frames() -> dict[int, FrameType]:
     """Return the innermost frame of each thread, by its identifier."""
+    if not _COLLECTS_IN_ALLOCATIONS:
+        return sys._current_frames()  # noqa: SLF001
+
     # The interpreter holds the lock of its threads while it creates the frames. A collection at
     # that moment may free a `threading.local`, which waits for the same lock (CPython gh-106883).
-    must_pause = _COLLECTS_IN_ALLOCATIONS and gc.isenabled()
-    if must_pause:
-        gc.disable()
+    was_enabled = gc.isenabled()
+    gc.disable()
 
     try:
         frames = sys._current_frames()  # noqa: SLF001
-        for frame in frames.values() if must_pause else ():
+        for frame in frames.values():
             _create_outer_frames(frame)
         return frames
     finally:
-        if must_pause:
+        if was_enabled:
             gc.enable()
 
 

@@ -283,7 +283,10 @@ class View(Widget, inherit_bindings=False):
         x, y = event.screen_offset - self.region.offset
         spans = self.frame.lines[0].spans if y == 0 and self.frame.lines else ()
         number, _ = span_at(spans, x)
-        for location in self.tab_locations() if number >= 0 else ():
+        if number < 0:
+            return
+
+        for location in self.tab_locations():
             if spans[number].text == view_name(location.view, self.main_screen.words):
                 self.main_screen.navigation.go(location)
 
