@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import cache
 from typing import Any
 
 from flowctl.model.calls.approvals import MAX_COMMENT
@@ -38,6 +39,18 @@ def fixed_operations() -> dict[str, Schema]:
         **_of_errors(),
         **_of_streams(),
         **_of_objects(),
+    }
+
+
+@cache
+def query_parameters() -> dict[str, set[str]]:
+    """Return the names in the query of each GET operation, by its ID."""
+    operations = [path["get"] for path in fixed_operations().values() if "get" in path]
+    return {
+        operation["operationId"]: {
+            parameter["name"] for parameter in operation["parameters"] if parameter["in"] == "query"
+        }
+        for operation in operations
     }
 
 
@@ -274,6 +287,7 @@ def _of_objects() -> dict[str, Schema]:
                 "Show an object",
                 {"200": _json("The object, as `flowctl show -o json` prints it")},
                 _NETWORK,
+                _query("rows", _integer_up_to(1000), "versions of a network: rows"),
             ),
         },
     }

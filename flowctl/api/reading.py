@@ -16,6 +16,7 @@ from starlette.responses import Response
 
 from flowctl.api.access import call_id_of, check, token_of
 from flowctl.api.documents import json_response, with_warnings
+from flowctl.api.fixed_operations import query_parameters
 from flowctl.base.text.environments import name_in
 from flowctl.client.session import ClientSession
 from flowctl.errors import InvalidInput, NotFound
@@ -52,8 +53,8 @@ _MORE_OF_KIND = {
     "schedule": _NEXT_PAGE,
     "join": "`flowctl ls joins -o json` lists all",
 }
-
-
+_LISTING = "list_objects"
+"""The operation whose parameters depend on the kind."""
 _KINDS_OF_PARAMETER = KINDS_OF_OPTION | {"rows": (*KINDS_OF_OPTION["rows"], "approval")}
 
 
@@ -73,13 +74,18 @@ def _more_rows(rows: int, command: str) -> str:
     return f"select fewer, or use `flowctl {command}`"
 
 
-def _ignored_parameters(request: Request, kind: str) -> tuple[Cut, ...]:
-    """Return a warning for each parameter that does not apply to the listing of a kind."""
-    return tuple(
-        Cut(f"the parameter `{name}` is ignored for {plural_of(kind)}")
-        for name in request.query_params
-        if name != "network" and kind not in _KINDS_OF_PARAMETER.get(name, ())
-    )
+def _ignored_parameters(request: Request, operation: str) -> list[str]:
+    """Return a warning for each parameter that an operation does not use."""
+    if operation == _LISTING:
+        kind = _kind_of_request(request)
+        used = {name for name, of_name in _KINDS_OF_PARAMETER.items() if kind in of_name}
+        reason = f" for {plural_of(kind)}"
+    else:
+        used = query_parameters()[operation]
+        reason = f"; this route has {', '.join(sorted(used))}"
+
+    ignored = (name for name in request.query_params if name not in {*used, "network"})
+    return [f"the parameter `{name}` is ignored{reason}" for name in ignored]
 
 
 def _listed(table: Table, more: str, **other_keys: object) -> _Answer:
@@ -94,30 +100,30 @@ class ReadHandlers:
 
     async def listing(self, request: Request) -> Response:
         """Return the objects of a kind."""
-        return await self._answer(request, self._read_listing)
+        return await self._answer(request, self._read_listing, _LISTING)
 
     async def one(self, request: Request) -> Response:
         """Return one object."""
-        return await self._answer(request, self._read_one)
+        return await self._answer(request, self._read_one, "show_object")
 
     async def messages(self, request: Request) -> Response:
         """Return the oldest messages of a queue."""
-        return await self._answer(request, self._read_messages)
+        return await self._answer(request, self._read_messages, "peek_queue")
 
     async def find(self, request: Request) -> Response:
         """Return the runs that match tags, and where they are."""
-        return await self._answer(request, _found_runs)
+        return await self._answer(request, _found_runs, "find_runs")
 
     async def logs(self, request: Request) -> Response:
         """Return the newest lines of the logs of all hosts."""
-        return await self._answer(request, self._read_logs)
+        return await self._answer(request, self._read_logs, "show_logs")
 
     async def explanations(self, request: Request) -> Response:
         """Return what failed calls have in common."""
-        return await self._answer(request, self._read_explanations)
+        return await self._answer(request, self._read_explanations, "explain_errors")
 
     async def _answer(
-        self, request: Request, read: Callable[[Request, Control], _Answer]
+        self, request: Request, read: Callable[[Request, Control], _Answer], operation: str
     ) -> Response:
         """Call `read` in a thread, with the rights of the request's token, and return its JSON."""
 
@@ -129,7 +135,8 @@ class ReadHandlers:
             return read(request, control)
 
         document, cuts, more = await asyncio.to_thread(act)
-        return with_warnings(json_response(document), (cut.sentence(more) for cut in cuts))
+        warnings = [cut.sentence(more) for cut in cuts] + _ignored_parameters(request, operation)
+        return with_warnings(json_response(document), warnings)
 
     def _read_listing(self, request: Request, control: Control) -> _Answer:
         kind = _kind_of_request(request)
@@ -173,8 +180,7 @@ class ReadHandlers:
 
         total = {"total": table.total} if kind == "call" else {}
         more = _MORE_OF_KIND.get(kind) or _more_rows(rows, f"ls {plural_of(kind)} -o json")
-        answer = _listed(table, more, **total)
-        return answer._replace(cuts=answer.cuts + _ignored_parameters(request, kind))
+        return _listed(table, more, **total)
 
     def _read_one(self, request: Request, control: Control) -> _Answer:
         kind = _kind_of_request(request)

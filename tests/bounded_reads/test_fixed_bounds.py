@@ -267,3 +267,11 @@ def test_a_route_names_a_remedy_that_works_and_ignored_parameters(
     assert len(json.loads(_run(home, "ls runs -o json"))["items"]) == 3
     assert "the parameter `page` is ignored for runs" in warnings("/v1/runs?page=2")
     assert "ignored" not in warnings("/v1/calls?page=2&network=shop&socket=parse.do")
+
+    assert warnings("/v1/find?tag=a&rows=1&limit=5") == (
+        "the parameter `limit` is ignored; this route has network, rows, tag"
+    )
+    assert "`before` is ignored" in warnings("/v1/logs?before=1h")
+    assert "`until` is ignored" in warnings("/v1/errors/explain?until=1h")
+    assert "`tag` is ignored" in warnings(f"/v1/calls/{call_id('a')}?tag=a")
+    assert warnings("/v1/logs?network=shop&until=1h&grep=a&limit=5") == ""
