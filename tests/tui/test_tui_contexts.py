@@ -10,6 +10,8 @@ import pytest
 from flowctl.base.config.contexts import Context
 from flowctl.base.config.settings import load
 from flowctl.errors import Misconfigured
+from flowctl.features.monitoring.text.clusters import clusters
+from flowctl.features.monitoring.views import clusters as clusters_view
 from flowctl.services.access import contexts
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
@@ -159,6 +161,31 @@ def test_copied_commands_name_their_target_cluster(named: Home) -> None:
         "flowctl ls queues"
     )
     assert in_shell("less notes", prod) == "less notes"
+
+
+@pytest.mark.slow
+def test_readings_of_many_clusters_share_a_drawing(
+    home: Home, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    count = 60
+    sections = (f'[contexts.c{number}]\nhome = "{home.folder}"\n' for number in range(count))
+    home.settings.paths.config.write_text("".join(sections))
+    answered = []
+
+    def recorded(rows, now):
+        answered.append(sum(row.overview is not None for row in rows))
+        return clusters(rows, now)
+
+    monkeypatch.setattr(clusters_view, "clusters", recorded)
+    monkeypatch.setattr(clusters_view, "_DRAWING_DELAY", 1.0)  # also enough on a busy machine
+
+    async def play(screen: Screen) -> None:
+        await screen.type(":clusters")
+        await screen.press("enter")
+        await screen.until(lambda: max(answered, default=0) > count, "all readings")
+
+    home.play(play)
+    assert len(set(answered)) < count / 2
 
 
 @pytest.mark.slow

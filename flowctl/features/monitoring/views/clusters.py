@@ -19,6 +19,9 @@ from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.view_history import ViewLocation
 
+_DRAWING_DELAY = 0.2
+"""Seconds in which readings share a drawing; one for each would cost the square of the clusters."""
+
 
 class Clusters(ListView):
     """A row for each context; Enter switches to it."""
@@ -33,6 +36,7 @@ class Clusters(ListView):
         self._locations: Mapping[str, str] = {}
         self._pools: list[ThreadPool] = []
         self._feeds: list[PeriodicReader] = []
+        self._is_drawing_due = False
 
     def listen(self) -> None:
         """Read all clusters instead of the current one."""
@@ -63,9 +67,13 @@ class Clusters(ListView):
         before = self._readings[cluster]
         kept = now if now.value is not None else FeedReading(before.value, before.at, now.error)
         self._readings[cluster] = kept
-        self._draw()
+
+        if not self._is_drawing_due:
+            self._is_drawing_due = True
+            self.set_timer(_DRAWING_DELAY, self._draw)
 
     def _draw(self) -> None:
+        self._is_drawing_due = False
         rows = [
             Cluster(
                 name,
