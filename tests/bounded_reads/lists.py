@@ -63,6 +63,8 @@ DETAILS = {
     "run": _details(PARENT, "children", "tags"),
 }
 """The lists within `show`, `describe` and `/v1/KIND/NAME`."""
+ONLY_FOR_PEOPLE = {("show processor", "events"), ("show queue", "messages")}
+"""The lists that the JSON of a command does not have."""
 
 COMMANDS = {
     "versions": [Listed("versions", "tiny")],

@@ -111,9 +111,10 @@ def test_a_command(home: Home, name: str, listed: Listed) -> None:
 @pytest.mark.parametrize(("name", "listed"), _cases(lists.ALL_COMMANDS))
 def test_a_command_for_programs(home: Home, name: str, listed: Listed) -> None:
     output = _run(home, name, listed.arguments, "-o json")
-    is_in_document = any(mark in output for mark in MARKS[listed.source])
 
-    if is_in_document or not name.startswith("show"):  # some tables of a sheet are only for people
+    if (name, listed.source) in lists.ONLY_FOR_PEOPLE:
+        assert [mark for mark in MARKS[listed.source] if mark in output] == []
+    else:
         _outside(listed.source, output, output)
 
 
