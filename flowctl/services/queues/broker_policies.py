@@ -75,7 +75,7 @@ def dropping(control: Control, management: str, timeout: float) -> list[str] | N
         return []
 
     try:
-        found = limits(control, management, timeout)
+        all_limits = limits(control, management, timeout)
     except (FlowError, DecodeError):
         return None
-    return [limit.sentence for limit in found if limit.loses_messages]
+    return [limit.sentence for limit in all_limits if limit.loses_messages]

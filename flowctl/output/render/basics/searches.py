@@ -24,7 +24,7 @@ def search(
 ) -> Table:
     """Return up to `rows` matching rows after the first `skipped`; there is at least one page."""
     matches: list[Table] = []
-    found = 0
+    matched = 0
     searched = 0
     cuts: tuple[Cut, ...] = ()
     for page in pages:
@@ -34,13 +34,13 @@ def search(
             break
 
         matches.append(rows_at(page, matching(page)))
-        found += len(matches[-1].rows)
+        matched += len(matches[-1].rows)
         searched += len(page.rows)
-        if found > skipped + rows:
+        if matched > skipped + rows:
             cuts = (at_limit(rows, end)._replace(note=f"more than these {rows:,} match"),)
             break
 
-    table = rows_at(joined(matches), range(skipped, min(found, skipped + rows)))
+    table = rows_at(joined(matches), range(skipped, min(matched, skipped + rows)))
     return replace(table, cuts=(*table.cuts, *cuts), searched=searched)
 
 
