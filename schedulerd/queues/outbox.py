@@ -7,7 +7,7 @@ returns claimed calls to their queues when their leases have expired.
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 
 import msgspec
@@ -101,9 +101,8 @@ class _Sweeper:
             waiting = self._left_to_workers(page) if waits_for_workers else []
             self.has_waited |= bool(waiting)
             waiting_ids = {message.message.id for message in waiting}
-            stuck = self._send(
-                [message for message in page if message.message.id not in waiting_ids]
-            )
+            due = (message for message in page if message.message.id not in waiting_ids)
+            stuck = [message for part in _with_distinct_ids(due) for message in self._send(part)]
 
             if len(page) < BATCH:
                 break
@@ -123,14 +122,29 @@ class _Sweeper:
 
     def _send(self, messages: Sequence[Outgoing]) -> list[Outgoing]:
         """Publish messages as repeats; return those that stay in the outbox."""
-        if not messages:
-            return []
         refused = publish(self._control, [message.as_resent() for message in messages])
         left = [message for message in messages if message.message.id in refused]
         self.published += len(messages) - len(left)
         parked = _park(self._control, self._flow_cache, left, refused) if left else set()
         self.refused |= {name: why for name, why in refused.items() if name not in parked}
         return [message for message in left if message.message.id not in parked]
+
+
+def _with_distinct_ids(messages: Iterable[Outgoing]) -> Iterator[list[Outgoing]]:
+    """Yield the messages in their order, in parts that have each ID only once.
+
+    The broker names refusals by ID. If a queue had room for only one of two attempts of a call,
+    both would count as refused, and the first would take that room again in each sweep.
+    """
+    part: dict[str, Outgoing] = {}
+    for message in messages:
+        if message.message.id in part:
+            yield list(part.values())
+            part = {}
+        part[message.message.id] = message
+
+    if part:
+        yield list(part.values())
 
 
 class LeasedCalls:

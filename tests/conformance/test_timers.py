@@ -396,6 +396,25 @@ def test_a_delay_that_an_earlier_release_left_in_the_outbox_becomes_a_timer(
     assert 540 < control.store.timers.seconds_left() <= 600
 
 
+def test_two_attempts_of_a_call_pass_a_queue_with_room_for_one(control: Control) -> None:
+    control.broker.declare([QueueSpec(name="n.full", max_length=1)])
+    database = control.store.timers.database
+    attempts = [("c1", stores.outgoing("c1", "n.full", attempt=number)) for number in (1, 2)]
+    rows = outbox_rows(database, attempts)
+    database.run(lambda: insert_new(database, "outbox", *rows), Mode.WRITE)
+
+    with pytest.raises(PublishFailed):
+        outbox.sweep(control, FlowCache(control), FAR, 0.0)
+    (first,) = control.broker.peek("n.full")
+
+    control.broker.purge("n.full")
+    outbox.sweep(control, FlowCache(control), FAR, 0.0)
+    (second,) = control.broker.peek("n.full")
+
+    assert {first.attempt, second.attempt} == {1, 2}
+    assert control.store.traffic.outbox.list_unsent(FAR, 9) == []
+
+
 def test_a_processor_named_trash_gets_its_delayed_messages(control: Control) -> None:
     spec = NetworkSpec(name="shop", processors=(stores.processor("trash", "incoming"),))
     stores.apply(control.store, spec)
