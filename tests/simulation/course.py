@@ -183,6 +183,7 @@ class _Course:
             if self._was_interrupted:
                 self.continues = flow.ending == "retry"
                 raise Unspecified(_INTERRUPTED)
+            self.trial.refuse_expired_duplicates(observed)
             expected = self._interpreter.run(sends)
         except Unspecified as reason:  # otherwise only after an expiry
             outcome.unspecified = str(reason)

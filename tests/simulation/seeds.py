@@ -142,7 +142,7 @@ TESTED = (
         "repaired-disturbed-workers",
         SERIES["disturbed-workers"],
         (433, 612, 1010, 1228, 2360, 2522, 3044),
-        (1624, 2638, 2652, 2957, 3122, 3415, 3956, 200065),
+        (1624, 2638, 2652, 2957, 3122, 3415, 3956, 200065, 64198574),
     ),
     Seeds(
         "repaired-extensions", SERIES["extensions"], (136, 149), (145, 193, 196, 16541013, 32017039)
@@ -151,7 +151,9 @@ TESTED = (
     Seeds(
         "repaired-combined", SERIES["combined"], (), (25, 10958627, 10958633, 10958655, 16541000)
     ),
-    Seeds("repaired-combined-workers", SERIES["combined-workers"], (), (10958624, 16541042)),
+    Seeds(
+        "repaired-combined-workers", SERIES["combined-workers"], (), (10958624, 16541042, 64198573)
+    ),
     Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),
     Seeds("rare-histories", _rare_history, (480, 577, 646, 1470, 1718, 2604, 2991)),
     Seeds("rare-workers", SERIES["workers"], (), (37, 196)),

@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from agentd.worker.call.routing import EXPIRED_REPEAT
 from flowctl.client.values import arguments, payload, value_of
 from flowctl.errors import Refused
 from flowctl.model.calls.approvals import Approval, Verdict
@@ -269,6 +270,20 @@ class Trial:
         self.ledger.repair_mark.touch()
         self.is_repaired = True
         self._outages_before_repair = len(self.outages)
+
+    def refuse_expired_duplicates(self, observed: Observed) -> None:
+        """Raise `Unspecified` if a call without a record has run, and its duplicate has expired.
+
+        After a crash, such a duplicate counts as another call; its failure must admit the doubt.
+        """
+        if not self.outages:
+            return
+
+        nodes = self.flow.nodes
+        ran = {a.call for a in observed.attempts if not nodes[a.socket].records_all}
+        for call in self._control.store.traffic.calls.find(sorted(ran)):
+            if call.failure and call.failure.message == EXPIRED_REPEAT.message:
+                raise Unspecified("the duplicate of a call without a record has expired")
 
     def refuse_later_expiries(self, observed: Observed) -> None:
         """Raise `Unspecified` if messages have expired after the retry, behind a dead worker or a rate."""

@@ -68,6 +68,11 @@ from flowctl.portable.tasks.entries import Entry
 
 MAX_HOPS = 1000
 EXPIRED = Failure(type="expired", message="it did not start before it expired")
+EXPIRED_REPEAT = Failure(
+    type="expired",
+    message="it has expired; a worker may have started it before, and it may have had effects",
+)
+"""For a message that was delivered before: a crash can leave no record of the start."""
 _HIDDEN_MISFIT = Failure(type="schema", message="the hidden input does not fit the task")
 """The usual message quotes parts of the input."""
 

@@ -20,7 +20,14 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.canvas_steps import finish_call, reject
 from agentd.worker.call.partitions import add_place
 from agentd.worker.call.retries import FROM_OUTSIDE, without_restart
-from agentd.worker.call.routing import EXPIRED, CallEnd, forward, is_partial_input, skip
+from agentd.worker.call.routing import (
+    EXPIRED,
+    EXPIRED_REPEAT,
+    CallEnd,
+    forward,
+    is_partial_input,
+    skip,
+)
 from agentd.worker.call.streams import Stream
 from flowctl.errors import TooLarge
 from flowctl.model.addresses import QueueName
@@ -156,6 +163,9 @@ def delay_commits(early: Iterable[tuple[ActiveCall, float]]) -> list[Commit]:
 
 
 def _refusal(call: ActiveCall, failure: Failure, at: datetime) -> Commit:
+    if failure is EXPIRED and (call.redelivered or call.message.resent):
+        failure = EXPIRED_REPEAT
+
     given = _refused_input(call)
     finished = reject(call.route, call.message, failure, at, call.gathers, given)
     if given is not None:

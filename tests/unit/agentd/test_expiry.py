@@ -11,6 +11,8 @@ from msgspec import structs
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.partitions import held_call_of
+from agentd.worker.call.routing import EXPIRED
+from agentd.worker.commit.commits import unrun_commits
 from agentd.worker.executors.batch_manager import BatchManager
 from agentd.worker.executors.executor import ExecutorCallbacks
 from agentd.worker.intake.batching import OpenBatch
@@ -135,3 +137,21 @@ def test_expired_calls_leave_their_batch_but_not_while_the_admission_reads_its_l
         assert (manager.take(late), manager.take(other), returned) == (True, True, [])
         manager.flush()
         assert (returned, manager.withdraw_batches()) == ([late], [other])
+
+
+@pytest.mark.parametrize(
+    ("redelivered", "resent", "words"),
+    [
+        (False, False, "did not start"),
+        (True, False, "may have had effects"),
+        (False, True, "may have had effects"),
+    ],
+)
+def test_only_a_first_delivery_claims_that_it_did_not_start(redelivered, resent, words) -> None:
+    call = flows.item(flows.route(), resent=resent)
+    call.redelivered = redelivered
+
+    (commit,) = unrun_commits((), [(call, EXPIRED)], NOW)
+
+    assert commit.finished.call.failure.type == "expired"
+    assert words in commit.finished.call.failure.message
