@@ -341,6 +341,17 @@ def test_a_change_of_another_processor_does_not_release_withdrawn_code(me):
             apply_processors(me, {"p": python(NEW), **others})
 
 
+def test_a_withdrawn_task_is_not_proven_by_the_stable_code_around_it(me):
+    apply_processors(me, {"p": python(THIRD)})
+    with_task = {"p": python(THIRD, "fg", canary="10%")}
+    rollout = apply_processors(me, with_task).rollout
+    me.store.rollouts.note(rollout, serving_at=me.clock.now())
+    rollout_ends.withdraw(me, rollout, "fails")
+
+    with pytest.raises(Refused, match="withdrawn release"):
+        apply_processors(me, with_task)
+
+
 def test_the_name_of_a_folder_does_not_prove_that_its_code_was_stable(me, tmp_path):
     def release(folder):
         (tmp_path / folder).mkdir(exist_ok=True)

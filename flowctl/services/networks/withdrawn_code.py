@@ -47,13 +47,19 @@ def _withdrawn_with_code(control: Control, planned: Plan) -> Iterator[tuple[Matc
     if not (unproven and control.store.rollouts.latest(spec.name, 1)):
         return
 
+    with_live_code = set[str]()
     for match in known_files.with_same_code(control, spec, {*unproven}):
         rollout = match.canary
+        # A function that was no task in that version had no runs there, despite equal code.
+        with_new_tasks = {change.owner for change in match.changes.of("socket", "add")}
+
         if rollout is None or rollout.is_active:
-            unproven -= match.same_code
+            with_live_code |= match.same_code
+            unproven -= match.same_code - with_new_tasks
         elif rollout.version == match.entry.version:
             deciding = rollout.previous.keys() - rollout.followers
-            if deciding <= match.same_code and deciding & unproven:
+            repeated = unproven - (with_live_code & with_new_tasks)
+            if deciding <= match.same_code and deciding & repeated:
                 yield match, rollout
         if not unproven:
             return
