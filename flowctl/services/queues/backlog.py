@@ -222,7 +222,8 @@ def _returning_ids(
         returning = [message for message in page if message.id not in outdated]
         expect(control, target, returning)
         ids += [message.id for message in returning]
-        replaced += outdated
+        # An ID for each copy, because a broker removes only one message for it.
+        replaced += [message.id for message in page if message.id in outdated]
 
     if replaced:
         delete(control, source, replaced)
