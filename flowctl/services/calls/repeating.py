@@ -42,6 +42,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import backlog, queues
 
+_GIVE_INPUT = "give it with --input"
 _HIDDEN_LINK_WARNING = (
     "warning: records lack the links of approvals, so a repeated call got one that does not work; "
     "decide with `flowctl approve`, or in the cockpit"
@@ -87,8 +88,8 @@ class Repeat(Struct, frozen=True, kw_only=True):
         return [*notes, _HIDDEN_LINK_WARNING] if self.has_hidden_link else notes
 
 
-def read_input(control: Control, call: Call) -> Value:
-    """Return the input of a call.
+def read_input(control: Control, call: Call, remedy: str = _GIVE_INPUT) -> Value:
+    """Return the input of a call; `remedy` tells how to give one that is not on record.
 
     Raises:
         Refused: it is not recorded; the message tells why.
@@ -98,7 +99,7 @@ def read_input(control: Control, call: Call) -> Value:
         return recorded
 
     if control.store.traffic.calls.stand_in(call.id):
-        raise hidden_input(call)
+        raise hidden_input(call, remedy)
     if call.status is CallStatus.JOINED:
         raise Refused(
             f"the value of {call.id} was used by another call",
@@ -106,17 +107,12 @@ def read_input(control: Control, call: Call) -> Value:
         )
     if call.status not in TERMINAL:
         raise Refused(f"call {call.id} is {call.status}", remedy="wait until it has ended")
-    raise Refused(
-        f"the input of {call.id} is not on record",
-        remedy="give it with --input",
-    )
+    raise Refused(f"the input of {call.id} is not on record", remedy=remedy)
 
 
-def hidden_input(call: Call) -> Refused:
+def hidden_input(call: Call, remedy: str = _GIVE_INPUT) -> Refused:
     """Return the refusal to read the input of a call, which its task or its sender hides."""
-    return Refused(
-        f"the input of {call.id} is hidden, so it is not on record", remedy="give it with --input"
-    )
+    return Refused(f"the input of {call.id} is hidden, so it is not on record", remedy=remedy)
 
 
 def repeat_of(old: Call, message: Message) -> Repeat:
@@ -173,11 +169,11 @@ def new_message(
     return structs.replace(message, canvas=pointer.text())
 
 
-def input_of(control: Control, old: Call, edited: Payload | None) -> Value:
-    """Return the input for the repeat of a call: `edited`, or else the recorded input."""
+def input_of(control: Control, old: Call, edited: Payload | None, command: str) -> Value:
+    """Return the input with which a command repeats a call: `edited`, or else the recorded one."""
     if edited:
         return Value(edited.body, replaced_inputs.content_type(control, old, edited))
-    return read_input(control, old)
+    return read_input(control, old, f"flowctl {command} {old.id[:12]} --input JSON")
 
 
 def checked(control: Control, socket: Socket, messages: Sequence[Message]) -> list[Outgoing]:

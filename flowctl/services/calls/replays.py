@@ -77,7 +77,7 @@ def prepare_replay(
     if isinstance(target, Canvas):  # the arguments are part of a composition
         return target, NULL
     edited = edited and replaced_inputs.prepare(control, [old], edited)
-    return target, repeating.input_of(control, old, edited)
+    return target, repeating.input_of(control, old, edited, "replay")
 
 
 def _replay_target(control: Control, old: Call, *, is_edited: bool) -> Socket | Canvas:

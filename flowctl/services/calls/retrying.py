@@ -166,7 +166,7 @@ def _send_from_records(
     cleaning_up = control.store.traffic.cancels.find_cleaning_up(calls)
 
     for call in calls:
-        value = repeating.input_of(control, call, edited)
+        value = repeating.input_of(control, call, edited, "errors retry")
         due = schedules.due_of(control, call)
         message = repeating.new_message(control, call, value, due, run_id=call.run_id, once=once)
 
