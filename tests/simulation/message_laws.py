@@ -61,7 +61,9 @@ class MessageLaws:
         entering = self._flow.entering(node.name)
         parent = self._messages.get(message.parent)
         if parent and node.parameters == ("x",) and self._has_one_input(parent):
-            yield "hops", message.hops > parent.hops
+            # A retry from the record begins its count again.
+            counts = (own.hops for own in self._published if own.id == parent.id)
+            yield "hops", message.hops > min(counts)
         if len(entering) == 1 and entering[0].on == "send":
             yield from self._of_send(message, entering[0], parent)
         elif parent and message.plug:

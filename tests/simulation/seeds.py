@@ -86,7 +86,13 @@ TESTED = (
     Seeds("guards", SERIES["guards"], range(15), range(15, 40), _most_are_accepted),
     Seeds("extensions", SERIES["extensions"], _EXTENDED, (), _most_are_accepted),
     Seeds("advice", SERIES["advice"], (), _ADVISED, _advice_was_followed),
-    Seeds("releases", SERIES["releases"], (), (*range(8), 37, 81, 119), _operations_took_place),
+    Seeds(
+        "releases",
+        SERIES["releases"],
+        (),
+        (*range(8), 37, 81, 119, 88060789),
+        _operations_took_place,
+    ),
     Seeds("events", SERIES["events"], (), range(16), _operations_took_place),
     Seeds("events-workers", SERIES["events-workers"], (), range(6), _processes_crashed),
     Seeds("late-daemons", SERIES["late-daemons"], (), range(17, 23), _processes_crashed),
@@ -124,7 +130,7 @@ TESTED = (
         "repaired-disturbances",
         SERIES["disturbances"],
         (111, 139, 1386),
-        (695, 2549, 2892, 4524, 8996, 200173),
+        (695, 2549, 2892, 4524, 8996, 200173, 88060845),
     ),
     Seeds(
         "repaired-guards",
@@ -145,9 +151,12 @@ TESTED = (
         (1624, 2638, 2652, 2957, 3122, 3415, 3956, 200065, 64198574),
     ),
     Seeds(
-        "repaired-extensions", SERIES["extensions"], (136, 149), (145, 193, 196, 16541013, 32017039)
+        "repaired-extensions",
+        SERIES["extensions"],
+        (136, 149),
+        (145, 193, 196, 16541013, 32017039, 88060780),
     ),
-    Seeds("repaired-advice", SERIES["advice"], (), (32017035,)),
+    Seeds("repaired-advice", SERIES["advice"], (), (32017035, 88060781)),
     Seeds(
         "repaired-combined", SERIES["combined"], (), (25, 10958627, 10958633, 10958655, 16541000)
     ),
