@@ -13,7 +13,7 @@ import subprocess
 import sys
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import IO
 
@@ -267,8 +267,8 @@ class Site:
 
     def close(self) -> None:
         """Destroy all machines."""
-        self.engine.close()
-        self._subnet_lock.close()
+        with closing(self._subnet_lock):
+            self.engine.close()
 
     def _start_admin(self) -> None:
         folders = {ROOT, Path(sys.prefix), self.shared}

@@ -43,7 +43,8 @@ runroot = "{folder}/run"
 """
 _GUARDIAN = """
 cat >/dev/null
-podman rm --all --force --time 0
+# The first attempt sometimes fails for hosts with systemd; the second also finds what it has left.
+podman rm --all --force --time 0 || podman rm --all --force --time 0
 status=$?
 awk -v folder="$1/" 'index($2, folder) == 1 {print $2}' /proc/mounts | sort -r | xargs -r umount --lazy
 # Images have thousands of files: nobody waits for their removal.
