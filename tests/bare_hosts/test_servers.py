@@ -135,11 +135,20 @@ def test_postgres_returns_after_a_kill_and_an_installation_starts_it(
     assert is_ready()
 
 
+def lasting_connections(site: Site) -> set[str]:
+    """Return those of h2, except the ones for administration, which flowctl closes when they are idle."""
+    own = {place for place in site.sh("h1", _CONNECTIONS).split() if site.address("h2") in place}
+    listed = site.sh("h1", "rabbitmqctl -s list_connections peer_port client_properties")
+    passing = {line.split()[0] for line in listed.splitlines() if ' admin"' in line}
+    return {place for place in own if place.rpartition(":")[2] not in passing}
+
+
+@pytest.mark.usefixtures("first_secrets")
 def test_a_renewal_keeps_the_connections(site: Site, admin: Administrator) -> None:
     site.sh("h1", _SHORTEN)
     assert certificate_grades(admin) == ["warn", "warn"]
     pids = site.sh("h1", _SERVER_PIDS)
-    before = {place for place in site.sh("h1", _CONNECTIONS).split() if site.address("h2") in place}
+    before = lasting_connections(site)
     assert "renew the certificate of the servers" in admin.run(*INSTALL).stderr
     assert certificate_grades(admin) == ["ok", "ok"]
     assert site.sh("h1", _SERVER_PIDS) == pids
