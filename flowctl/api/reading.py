@@ -53,7 +53,7 @@ _MORE_OF_KIND = {
     "schedule": _NEXT_PAGE,
     "join": "`flowctl ls joins -o json` lists all",
 }
-_LISTING = "list_objects"
+_LIST_OPERATION = "list_objects"
 """The operation whose parameters depend on the kind."""
 _KINDS_OF_PARAMETER = KINDS_OF_OPTION | {"rows": (*KINDS_OF_OPTION["rows"], "approval")}
 
@@ -76,7 +76,7 @@ def _more_rows(rows: int, command: str) -> str:
 
 def _ignored_parameters(request: Request, operation: str) -> list[str]:
     """Return a warning for each parameter that an operation does not use."""
-    if operation == _LISTING:
+    if operation == _LIST_OPERATION:
         kind = _kind_of_request(request)
         used = {name for name, of_name in _KINDS_OF_PARAMETER.items() if kind in of_name}
         reason = f" for {plural_of(kind)}"
@@ -100,7 +100,7 @@ class ReadHandlers:
 
     async def listing(self, request: Request) -> Response:
         """Return the objects of a kind."""
-        return await self._answer(request, self._read_listing, _LISTING)
+        return await self._answer(request, self._read_listing, _LIST_OPERATION)
 
     async def one(self, request: Request) -> Response:
         """Return one object."""

@@ -50,7 +50,7 @@ def _withdrawn_with_code(control: Control, planned: Plan) -> Iterator[tuple[Matc
     with_live_code = set[str]()
     for match in known_files.with_same_code(control, spec, {*unproven}):
         rollout = match.canary
-        # A function that was no task in that version had no runs there, despite equal code.
+        # A version with the same code has not tried the tasks that this plan adds to it.
         with_new_tasks = {change.owner for change in match.changes.of("socket", "add")}
 
         if rollout is None or rollout.is_active:
@@ -58,6 +58,7 @@ def _withdrawn_with_code(control: Control, planned: Plan) -> Iterator[tuple[Matc
             unproven -= match.same_code - with_new_tasks
         elif rollout.version == match.entry.version:
             deciding = rollout.previous.keys() - rollout.followers
+            # Once the code has had live runs, only a canary with the added tasks counts against it.
             repeated = unproven - (with_live_code & with_new_tasks)
             if deciding <= match.same_code and deciding & repeated:
                 yield match, rollout

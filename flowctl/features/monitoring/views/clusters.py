@@ -20,7 +20,7 @@ from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.view_history import ViewLocation
 
 _DRAWING_DELAY = 0.2
-"""Seconds in which readings share a drawing; one for each would cost the square of the clusters."""
+"""Seconds for which readings are collected, because each drawing renders all clusters."""
 
 
 class Clusters(ListView):
