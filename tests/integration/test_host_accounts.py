@@ -149,6 +149,15 @@ def test_only_schedulers_are_allowed_to_monitor(host: Host) -> None:
         nodes_for("agentd")
 
 
+def test_a_new_scheduler_may_read_policies_and_queues_for_its_alerts(host: Host) -> None:
+    urls_of, management = host.install().urls_of, accounts.configured_management()
+    of_scheduler = RabbitAccounts(urls_of("schedulerd").broker, management)
+
+    assert (of_scheduler.policies(), of_scheduler.unacknowledged()) == ([], {})
+    with pytest.raises(BrokerDenied):
+        RabbitAccounts(urls_of("agentd").broker, management).policies()
+
+
 def test_an_account_has_the_name_of_the_context_that_projects_use(host: Host) -> None:
     settings = dataclasses.replace(host.control.settings, context="prod")
     control = dataclasses.replace(host.control, settings=settings)

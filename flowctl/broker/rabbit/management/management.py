@@ -34,6 +34,8 @@ _MARK = "flowctl"
 """A tag of the users that flowctl created: it changes no others."""
 _ADMINISTRATOR = "administrator"
 MONITORING = "monitoring"
+_MANAGEMENT = "management"
+"""Lets a user read the policies and queues of its own virtual host, which alerts need."""
 _OWN = "flowctl."
 """The beginning of the names of all exchanges of flowctl."""
 
@@ -163,8 +165,8 @@ class RabbitAccounts:
         present = self._request("GET", "users", account.name) or {}
         login = {"password": password} if password else _login(present)
         tags = [_MARK]
-        if account.role is Role.SCHEDULER and MONITORING in _tags(present):
-            tags.append(MONITORING)
+        if account.role is Role.SCHEDULER:
+            tags.append(MONITORING if MONITORING in _tags(present) else _MANAGEMENT)
         if granted.is_administrator:
             tags.append(_ADMINISTRATOR)
 
