@@ -54,7 +54,8 @@ _MORE_OF_KIND = {
     "join": "`flowctl ls joins -o json` lists all",
 }
 _LIST_OPERATION = "list_objects"
-"""The operation whose parameters depend on the kind."""
+_SHOW_OPERATION = "show_object"
+"""The two operations whose parameters depend on the kind."""
 _KINDS_OF_PARAMETER = KINDS_OF_OPTION | {"rows": (*KINDS_OF_OPTION["rows"], "approval")}
 
 
@@ -78,8 +79,12 @@ def _ignored_parameters(request: Request, operation: str) -> list[str]:
     """Return a warning for each parameter that an operation does not use."""
     if operation == _LIST_OPERATION:
         kind = _kind_of_request(request)
-        used = {name for name, of_name in _KINDS_OF_PARAMETER.items() if kind in of_name}
+        declared = query_parameters()["list_runs" if kind == "run" else operation]
+        used = {name for name in declared if kind in _KINDS_OF_PARAMETER.get(name, ())}
         reason = f" for {plural_of(kind)}"
+    elif operation == _SHOW_OPERATION and not _names_all_versions(request):
+        used = set()
+        reason = " for a single object"
     else:
         used = query_parameters()[operation]
         reason = f"; this route has {', '.join(sorted(used))}"
@@ -104,7 +109,7 @@ class ReadHandlers:
 
     async def one(self, request: Request) -> Response:
         """Return one object."""
-        return await self._answer(request, self._read_one, "show_object")
+        return await self._answer(request, self._read_one, _SHOW_OPERATION)
 
     async def messages(self, request: Request) -> Response:
         """Return the oldest messages of a queue."""
@@ -188,7 +193,7 @@ class ReadHandlers:
         name = name_in(request.path_params["name"], control.environment, is_network=is_network)
         if kind == "call":
             name = call_id_of(request)
-        if kind == "version" and "@" not in name:
+        if _names_all_versions(request):
             return _versions_of(control, name, _query_number(request, "rows", ROWS, MAX_ROWS))
         try:
             sheet = kinds.sheet(control, kind, name)
@@ -267,8 +272,13 @@ def _found_runs(request: Request, control: Control) -> _Answer:
     return _listed(table, _more_rows(rows, "ls runs --tag TAG -o json"))
 
 
+def _names_all_versions(request: Request) -> bool:
+    """Return whether the path names a network's versions: only a number selects one of them."""
+    return _kind_of_request(request) == "version" and "@" not in request.path_params["name"]
+
+
 def _versions_of(control: Control, network: str, rows: int) -> _Answer:
-    """Return the versions of a network: without a number, its name is not that of one version."""
+    """Return the versions of a network."""
     versions = kinds.page(control, "version", Selection(network=network, rows=rows))
     if not versions.names:
         raise NotFound("version", network, remedy="GET /v1/versions lists those of all networks")

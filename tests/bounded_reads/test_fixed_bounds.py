@@ -267,6 +267,10 @@ def test_a_route_names_a_remedy_that_works_and_ignored_parameters(
     assert len(json.loads(_run(home, "ls runs -o json"))["items"]) == 3
     assert "the parameter `page` is ignored for runs" in warnings("/v1/runs?page=2")
     assert "ignored" not in warnings("/v1/calls?page=2&network=shop&socket=parse.do")
+    assert "ignored" not in warnings("/v1/calls?before=1h&ascending&run=a")
+    assert "ignored" not in warnings("/v1/runs?waits=approval&socket=parse.do&rows=1")
+    assert "`input_text` is ignored for calls" in warnings("/v1/calls?input_text=a")
+    assert "`everything` is ignored for queues" in warnings("/v1/queues?everything=1")
 
     assert warnings("/v1/find?tag=a&rows=1&limit=5") == (
         "the parameter `limit` is ignored; this route has network, rows, tag"
@@ -274,4 +278,5 @@ def test_a_route_names_a_remedy_that_works_and_ignored_parameters(
     assert "`before` is ignored" in warnings("/v1/logs?before=1h")
     assert "`until` is ignored" in warnings("/v1/errors/explain?until=1h")
     assert "`tag` is ignored" in warnings(f"/v1/calls/{call_id('a')}?tag=a")
+    assert "`rows` is ignored for a single object" in warnings("/v1/networks/shop?rows=1")
     assert warnings("/v1/logs?network=shop&until=1h&grep=a&limit=5") == ""
