@@ -19,6 +19,8 @@ _MESSAGE = 8192
 TRACEBACK = 64 << 10
 _LONGEST_WAIT = 1e10
 """Replaces infinity, which JSON lacks; the worker applies the limits."""
+EXPIRED_WHILE_WAITING = "it expired while it waited for a worker"
+"""The message for a call that is past its `expires`, be it flowctl's or Celery's."""
 GAP = "\n...\n"
 """Replaces the middle of a text that is too long."""
 _FOLDER = os.path.dirname(os.path.abspath(__file__)) + os.sep

@@ -7,8 +7,6 @@ from collections.abc import Sequence
 from math import inf
 from pathlib import Path
 
-from msgspec import structs
-
 from agentd.execution.identity import Identity
 from agentd.host import cache_inodes
 from agentd.worker.call.active_call import ActiveCall
@@ -68,9 +66,7 @@ def _may_be_caused(outcome: CallEnd, failure: Failure) -> bool:
 def _excuse(call: ActiveCall, outcome: CallEnd, failure: Failure) -> None:
     """Make a failure an interruption; if the call must not start again, only name the cause."""
     if call.starts_once or outcome.is_final:
-        outcome.failure = structs.replace(failure, message=f"{failure.message}; {_CAUSE}")
-        if outcome.reported_failure is failure:
-            outcome.reported_failure = outcome.failure
+        outcome.add_warning(_CAUSE)
     else:
         message = f"{_CAUSE} ({failure.type}: {failure.message})"
         outcome.failure = Failure(type="interrupted", message=message, traceback=failure.traceback)

@@ -130,8 +130,7 @@ class UnrunCall(Struct, frozen=True, kw_only=True):
     def _with_warning(self, warning: str) -> UnrunCall:
         if self.failure.type not in (PURGED, *BROKER_REASONS):
             return self
-        message = f"{self.failure.message}; {warning}"
-        return structs.replace(self, failure=structs.replace(self.failure, message=message))
+        return structs.replace(self, failure=self.failure.with_warning(warning))
 
     def corrects(self, record: Call) -> bool:
         """Return whether a call had lost its consumer, and its message now ended otherwise."""

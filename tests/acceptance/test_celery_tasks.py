@@ -21,6 +21,7 @@ import pytest
 from celery import Celery, exceptions, group
 from kombu.exceptions import ChannelError, OperationalError
 
+from agentd.runtime.failures import EXPIRED_WHILE_WAITING
 from flowctl import LocalFlow
 from flowctl.celery.cluster import CLUSTER
 from flowctl.errors import BrokerUnavailable, NotFound, PublishFailed, Refused
@@ -311,7 +312,8 @@ def test_delays_and_rates(tasks: Any) -> None:
 
 
 def test_an_expired_task_is_a_cancelled_call(tasks: Any) -> None:
-    assert ended(tasks.describe.apply_async(countdown=0.2, expires=0.1).id).status == "cancelled"
+    call = ended(tasks.describe.apply_async(countdown=0.2, expires=0.1).id)
+    assert (call.status, call.failure.message) == ("cancelled", EXPIRED_WHILE_WAITING)
 
 
 def test_retries_are_attempts_of_one_call(tasks: Any) -> None:

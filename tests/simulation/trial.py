@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from agentd.worker.call.routing import EXPIRED_REPEAT
+from agentd.worker.commit.commits import DELIVERED_BEFORE
 from flowctl.client.values import arguments, payload, value_of
 from flowctl.errors import Refused
 from flowctl.model.calls.approvals import Approval, Verdict
@@ -282,7 +282,7 @@ class Trial:
         nodes = self.flow.nodes
         ran = {a.call for a in observed.attempts if not nodes[a.socket].records_all}
         for call in self._control.store.traffic.calls.find(sorted(ran)):
-            if call.failure and call.failure.message == EXPIRED_REPEAT.message:
+            if call.failure and DELIVERED_BEFORE in call.failure.message:
                 raise Unspecified("the duplicate of a call without a record has expired")
 
     def refuse_later_expiries(self, observed: Observed) -> None:

@@ -29,7 +29,7 @@ from flowctl.portable.tasks import attempts
 from .. import greenlets
 from ..call_threads import frame_of, own_thread, raise_in
 from ..console import flush
-from ..failures import TRACEBACK, excerpt, explain, failure_of, stack_of
+from ..failures import EXPIRED_WHILE_WAITING, TRACEBACK, excerpt, explain, failure_of, stack_of
 from ..interrupts import GRACE, CallCancelled, interrupts
 from ..outcome_frames import send_outcome
 from ..running_call import own_call
@@ -170,8 +170,7 @@ class TaskRun:
             return
         worker_state.revoked.discard(request.id)  # a later call may have the same task ID
         self._end(None, states.REVOKED)
-        message = "it did not start before it expired"
-        self._call["report"].update(type="cancelled", message=message, traceback="")
+        self._call["report"].update(type="cancelled", message=EXPIRED_WHILE_WAITING, traceback="")
         raise CallCancelled
 
     def _within_limits(self, task: Any, arguments: Any, hard: float, soft: float) -> Any:

@@ -5,8 +5,6 @@ from __future__ import annotations
 import builtins
 from collections.abc import Sequence
 
-from msgspec import structs
-
 from flowctl.base.system.backoff import Backoff
 from flowctl.model.calls.messages import Failure, Message
 from flowctl.model.calls.pointers import read_pointer
@@ -92,8 +90,9 @@ def is_excluded(rule: Retry, kind: str, classes: Sequence[str]) -> bool:
 
 def without_restart(failure: Failure) -> Failure:
     """Return a failure `FROM_OUTSIDE` as the final one of a call with `at_most_once`."""
-    note = "it may have had effects, and `at_most_once` keeps it from starting again"
-    return structs.replace(failure, message=f"{failure.message}; {note}")
+    return failure.with_warning(
+        "it may have had effects, and `at_most_once` keeps it from starting again"
+    )
 
 
 def classes_of(kind: str) -> tuple[str, ...]:

@@ -20,6 +20,7 @@ from typing import Any
 import msgspec
 from msgspec import structs
 
+from agentd.runtime.failures import EXPIRED_WHILE_WAITING
 from agentd.worker.call.collected_sends import NONE_COLLECTED, Collected, reason_for_drop
 from agentd.worker.call.retries import is_poll, next_attempt
 from agentd.worker.call.sent_calls import (
@@ -67,12 +68,7 @@ from flowctl.portable.formats.references import full_size
 from flowctl.portable.tasks.entries import Entry
 
 MAX_HOPS = 1000
-EXPIRED = Failure(type="expired", message="it did not start before it expired")
-EXPIRED_REPEAT = Failure(
-    type="expired",
-    message="it has expired; a worker may have started it before, and it may have had effects",
-)
-"""For a message that was delivered before: a crash can leave no record of the start."""
+EXPIRED = Failure(type="expired", message=EXPIRED_WHILE_WAITING)
 _HIDDEN_MISFIT = Failure(type="schema", message="the hidden input does not fit the task")
 """The usual message quotes parts of the input."""
 
@@ -129,6 +125,14 @@ class CallEnd(msgspec.Struct):
     """The events of the function that are written with the outcome."""
     input: Value | None = None
     """The whole input of the function, or its stand-in; None for that in the message."""
+
+    def add_warning(self, warning: str) -> None:
+        """Extend the message of the failure; one that the application has handled stays so."""
+        assert self.failure is not None
+        is_handled = self.failure is self.reported_failure
+        self.failure = self.failure.with_warning(warning)
+        if is_handled:
+            self.reported_failure = self.failure
 
 
 @dataclass(frozen=True)

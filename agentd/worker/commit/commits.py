@@ -20,14 +20,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.canvas_steps import finish_call, reject
 from agentd.worker.call.partitions import add_place
 from agentd.worker.call.retries import FROM_OUTSIDE, without_restart
-from agentd.worker.call.routing import (
-    EXPIRED,
-    EXPIRED_REPEAT,
-    CallEnd,
-    forward,
-    is_partial_input,
-    skip,
-)
+from agentd.worker.call.routing import EXPIRED, CallEnd, forward, is_partial_input, skip
 from agentd.worker.call.streams import Stream
 from flowctl.errors import TooLarge
 from flowctl.model.addresses import QueueName
@@ -44,6 +37,8 @@ from flowctl.model.states import CallStatus
 from flowctl.portable.formats.references import full_size
 
 log = logging.getLogger(__name__)
+
+DELIVERED_BEFORE = "its message was delivered before, so it may have started and had effects"
 
 
 class Commit(Struct):
@@ -67,7 +62,7 @@ def commit_of(call: ActiveCall, outcome: CallEnd) -> Commit:
     application = application_of_call(call)
     application.prepare_outcome(call, outcome)
     if outcome.failure:
-        _decide_restart(call, outcome, outcome.failure)
+        _judge_failure(call, outcome, outcome.failure)
 
     jitter = random.random()  # jitter, not a secret
     finished = finish_call(call.route, call.message, outcome, call.received_at, jitter)
@@ -96,9 +91,16 @@ def commit_of(call: ActiveCall, outcome: CallEnd) -> Commit:
     return commit
 
 
-def _decide_restart(call: ActiveCall, outcome: CallEnd, failure: Failure) -> None:
-    """Note whether a failed call must start again, or must not, whatever its `retry` says."""
-    if application_of_call(call).must_run_again(call, outcome):
+def _is_expired_repeat(call: ActiveCall, failure: Failure) -> bool:
+    """Return whether an expired call may have started: a crash can leave no record of a start."""
+    return failure.message == EXPIRED.message and (call.redelivered or call.message.resent)
+
+
+def _judge_failure(call: ActiveCall, outcome: CallEnd, failure: Failure) -> None:
+    """Note whether a failed call may have had effects, and whether that overrides its `retry`."""
+    if _is_expired_repeat(call, failure):  # by Celery's `expires`; the call is cancelled
+        outcome.add_warning(DELIVERED_BEFORE)
+    elif application_of_call(call).must_run_again(call, outcome):
         outcome.is_requeued = True
     elif call.starts_once and failure.reason in FROM_OUTSIDE:
         outcome.is_final = True
@@ -163,8 +165,8 @@ def delay_commits(early: Iterable[tuple[ActiveCall, float]]) -> list[Commit]:
 
 
 def _refusal(call: ActiveCall, failure: Failure, at: datetime) -> Commit:
-    if failure is EXPIRED and (call.redelivered or call.message.resent):
-        failure = EXPIRED_REPEAT
+    if _is_expired_repeat(call, failure):
+        failure = failure.with_warning(DELIVERED_BEFORE)
 
     given = _refused_input(call)
     finished = reject(call.route, call.message, failure, at, call.gathers, given)

@@ -100,6 +100,10 @@ class Failure(Struct, frozen=True, kw_only=True):
         """Whether it only repeats the failure of a step of a composition."""
         return self.step is not UNSET
 
+    def with_warning(self, warning: str) -> Failure:
+        """Return this failure with a further clause, such as that the call may have had effects."""
+        return structs.replace(self, message=f"{self.message}; {warning}")
+
 
 POLL = "Retry"
 """The type of the failure in the record of a call that polls, also with a subclass of `Retry`."""

@@ -9,17 +9,18 @@ from datetime import timedelta
 import pytest
 from msgspec import structs
 
+from agentd.runtime.failures import EXPIRED_WHILE_WAITING
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.partitions import held_call_of
-from agentd.worker.call.routing import EXPIRED
-from agentd.worker.commit.commits import unrun_commits
+from agentd.worker.call.routing import EXPIRED, CallEnd
+from agentd.worker.commit.commits import commit_of, unrun_commits
 from agentd.worker.executors.batch_manager import BatchManager
 from agentd.worker.executors.executor import ExecutorCallbacks
 from agentd.worker.intake.batching import OpenBatch
 from flowctl import App, CallFailed, Context, LocalFlow
 from flowctl.base.clock import SystemClock
 from flowctl.client.values import payload
-from flowctl.model.calls.messages import SendOptions
+from flowctl.model.calls.messages import Failure, SendOptions
 from flowctl.model.networks.limits import Batch, PartitionLimit, QueueLimits
 from flowctl.recipe.load.parse import parse
 from tests.support import flows
@@ -139,19 +140,20 @@ def test_expired_calls_leave_their_batch_but_not_while_the_admission_reads_its_l
         assert (returned, manager.withdraw_batches()) == ([late], [other])
 
 
-@pytest.mark.parametrize(
-    ("redelivered", "resent", "words"),
-    [
-        (False, False, "did not start"),
-        (True, False, "may have had effects"),
-        (False, True, "may have had effects"),
-    ],
-)
-def test_only_a_first_delivery_claims_that_it_did_not_start(redelivered, resent, words) -> None:
+@pytest.mark.parametrize("by_celery", [False, True])
+@pytest.mark.parametrize(("redelivered", "resent"), [(False, False), (True, False), (False, True)])
+def test_the_expiry_of_a_repeated_message_warns_of_effects(redelivered, resent, by_celery) -> None:
     call = flows.item(flows.route(), resent=resent)
     call.redelivered = redelivered
 
-    (commit,) = unrun_commits((), [(call, EXPIRED)], NOW)
+    if by_celery:
+        revoked = Failure(type="cancelled", message=EXPIRED_WHILE_WAITING)
+        outcome = CallEnd(NOW, NOW, 0.0, failure=revoked, reported_failure=revoked)
+        commit = commit_of(call, outcome)
+        assert outcome.failure is outcome.reported_failure
+    else:
+        (commit,) = unrun_commits((), [(call, EXPIRED)], NOW)
 
-    assert commit.finished.call.failure.type == "expired"
-    assert words in commit.finished.call.failure.message
+    failure = commit.finished.call.failure
+    assert failure.type == ("cancelled" if by_celery else "expired")
+    assert ("may have started and had effects" in failure.message) == (redelivered or resent)
