@@ -1,8 +1,10 @@
 """Every crash window by name: a kill exactly there loses nothing and doubles nothing."""
 
 import re
+from datetime import timedelta
 from pathlib import Path
 
+import psutil
 import pytest
 
 from flowctl.base.failpoints import POINTS
@@ -35,6 +37,19 @@ processors:
     source: {code: "def pay(amount): print(amount, end='', file=open('%s', 'a'))"}
     track: none
     sockets: {pay: {at_most_once: true, retry: 3}}
+"""
+LONG_SINGLE_START = """
+version: 1
+network: claimed
+processors:
+  bank:
+    source:
+      code: |
+        import time
+        def pay(amount):
+            print(amount, end='', file=open('%s', 'a'))
+            time.sleep(600)
+    sockets: {pay: {at_most_once: true}}
 """
 
 
@@ -130,3 +145,32 @@ def with_stream(text: str) -> str:
     first, second, rest = re.split(r"(?m)^(?=  two:|  three:)", text)
     second = second.replace("return n", "yield n").replace("{step: step}", "{step: {stream: true}}")
     return first + second + rest
+
+
+@pytest.mark.parametrize("backend", BACKENDS)
+def test_a_long_call_starts_once_although_only_its_claim_has_the_message(
+    request: pytest.FixtureRequest, backend: str, tmp_path: Path
+) -> None:
+    cluster = start_cluster(request, backend, home=tmp_path, env={"FLOWCTL_CLAIM_AFTER": "1"})
+    ledger = tmp_path / "ledger"
+    (tmp_path / "recipe.yaml").write_text(LONG_SINGLE_START % ledger)
+    cluster.flowctl("apply", str(tmp_path / "recipe.yaml"), "-y")
+    call_id = cluster.flowctl("send", "bank.pay", "1").strip()
+
+    with cluster.control() as control:
+        tomorrow = control.clock.now() + timedelta(days=1)
+        (claim,) = until(
+            lambda: control.store.traffic.owners.expired_claims(tomorrow, 1), "a claim"
+        )
+        until(lambda: not control.broker.depth([claim.queue])[claim.queue].unacked, "its ack")
+        (worker,) = cluster.workers(control)
+        psutil.Process(worker.pid).kill()
+
+    until(
+        lambda: (
+            ledger.read_text() != "1" or cluster.json("show", "call", call_id)["status"] == "failed"
+        ),
+        "the call fails",
+    )
+    assert ledger.read_text() == "1"
+    assert "its worker was lost" in cluster.flowctl("show", "call", call_id)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -12,6 +12,7 @@ from msgspec import json
 
 from flowctl.model.calls.call_events import RECOVERY
 from flowctl.model.calls.canvas import Canvas, Step
+from flowctl.model.calls.commits import Claim
 from flowctl.model.calls.held_calls import HeldCall, HoldReason
 from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.calls.messages import Outgoing
@@ -47,6 +48,21 @@ def test_an_attempt_starts_once_until_it_is_retried(store: Store) -> None:
     store.traffic.recorder.commit([finished_commit("a", status=CallStatus.FAILED, result=None)])
     store.traffic.retries.reopen(["a"])
     assert starts.record("shop", [(second, "five")]) == {"a": "five"}
+
+
+def test_the_end_of_a_claim_is_no_further_attempt(store: Store) -> None:
+    now = datetime.now(UTC)
+    claims = [
+        Claim(call_id=name, queue="shop.a.b", message=message(name), worker="w", expires_at=now)
+        for name in ("single", "ordinary")
+    ]
+    store.traffic.starts.record("shop", [(message("single"), "one")])
+    store.traffic.owners.claim(claims)
+
+    back = [sent.message for sent in store.traffic.outbox.reissue(claims)]
+
+    assert [sent.attempt for sent in back] == [1, 2]
+    assert store.traffic.starts.earlier("shop", back) == {"single": "one"}
 
 
 def test_the_undo_of_a_purge_is_no_retry(store: Store) -> None:

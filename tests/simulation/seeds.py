@@ -123,7 +123,12 @@ TESTED = (
     Seeds("repaired-flows", SERIES["flows"], (358, 611, 5027), (3073, 19669, 16541038)),
     Seeds("repaired-histories", _repaired_history, (23, 1006, 1007)),
     Seeds("undone-removals", SERIES["histories"], (4066,), (2678, 3543, 3661, 4312, 4864, 7562)),
-    Seeds("lost-starts", SERIES["single-starts"], (), (1550, 2471, 2939, 3127, 3512, 4403, 4972)),
+    Seeds(
+        "lost-starts",
+        SERIES["single-starts"],
+        (),
+        (1550, 2471, 2939, 3127, 3512, 4403, 4972, 48045439),
+    ),
     Seeds("former-names", SERIES["histories"], (9484,), (755,)),
     Seeds("retried-keys", SERIES["histories"], (), (763, 200175)),
     Seeds(

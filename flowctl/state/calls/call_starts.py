@@ -18,7 +18,7 @@ from flowctl.model.addresses import QueueName, is_dead, is_trash, network_of
 from flowctl.model.calls.call_events import RECOVERY
 from flowctl.model.calls.messages import Message
 from flowctl.model.ids import CallId
-from flowctl.state.db.bulk_sql import chunks, insert_rows
+from flowctl.state.db.bulk_sql import chunks, insert_rows, look_up
 from flowctl.state.db.canvas_tables import CanvasNodeRow, CanvasRow
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
 from flowctl.state.db.fields import micros
@@ -39,6 +39,7 @@ _AFTER_SCHEDULES = "schedules0"
 _FEW = 50
 """Messages that are read at once; each may have megabytes."""
 _COLUMNS = ("call_id", "network", "attempt", "token", "at")
+_STARTED = "SELECT call_id FROM call_start WHERE call_id = {0} AND attempt >= {1}"
 _IF_LATER = (
     "ON CONFLICT (call_id) DO UPDATE SET attempt = excluded.attempt, token = excluded.token,"
     " at = excluded.at WHERE call_start.attempt < excluded.attempt"
@@ -129,6 +130,12 @@ def _follows_from_backup(
     own = rows.get(message.id)
     retried_at = message.sent_at if message.replays else None
     return not any(at and at > max(recoveries) for at in (retried_at, own and own.at))
+
+
+def started_calls(database: Database, messages: Sequence[Message]) -> set[CallId]:
+    """Return the calls with `at_most_once` that have started the attempts of these messages."""
+    attempts = [(message.id, message.attempt) for message in messages]
+    return {call_id for (call_id,) in look_up(database, _STARTED, attempts)}
 
 
 def clear_starts(database: Database, ids: Sequence[str]) -> None:

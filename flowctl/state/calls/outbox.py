@@ -23,7 +23,7 @@ from flowctl.model.calls.commits import Claim, Finished
 from flowctl.model.calls.messages import Outgoing, Timer
 from flowctl.model.calls.pointers import read_pointer
 from flowctl.model.ids import CallId
-from flowctl.state.calls import call_owners, run_rows, sent_calls
+from flowctl.state.calls import call_owners, call_starts, run_rows, sent_calls
 from flowctl.state.db.bulk_sql import Row, delete_rows, insert_new, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
 from flowctl.state.db.drivers import Rows
@@ -127,16 +127,19 @@ class Outbox(Repository):
     @writing
     def reissue(self, claims: Sequence[Claim]) -> list[Outgoing]:
         """Convert expired claims to messages of the outbox, once each, and return those."""
+        started = call_starts.started_calls(self.database, [claim.message for claim in claims])
+
         back = []
         for claim in claims:
             is_unchanged = CallOwnerRow.expires_at == claim.expires_at
             if call_owners.end_claims(
                 self.database, CallOwnerRow.call_id == claim.call_id, is_unchanged
             ):
-                message = structs.replace(
-                    claim.message, attempt=claim.message.attempt + 1, again=True
-                )
+                # `at_most_once` refuses only the attempt that has started; a further one would run.
+                attempt = claim.message.attempt + (claim.call_id not in started)
+                message = structs.replace(claim.message, attempt=attempt, again=True)
                 back.append(Outgoing(queue=claim.queue, message=message))
+
         put(self.database, [(outgoing.message.id, outgoing) for outgoing in back])
         return back
 

@@ -28,6 +28,7 @@ from flowctl.state.calls import previous_release
 from flowctl.state.calls.approvals import released_ids
 from flowctl.state.calls.call_owners import attended_ids
 from flowctl.state.calls.call_rows import write_omissions
+from flowctl.state.calls.call_starts import started_calls
 from flowctl.state.calls.canvas import Canvases
 from flowctl.state.calls.canvas_rows import CanvasRows
 from flowctl.state.calls.commit import write_commit
@@ -45,7 +46,6 @@ from flowctl.state.networks.collectors import read_collectors
 
 _LEFT_QUEUE = (PURGED, LOST_START.type, *BROKER_REASONS)
 """The types of failure after which a message is no longer in its queue."""
-_STARTED = "SELECT call_id FROM call_start WHERE call_id = {0} AND attempt >= {1}"
 _SENT_AT = "SELECT id, sent_at FROM call WHERE id = {0}"
 _HELD_ATTEMPTS = "SELECT call_id, attempt FROM held_call WHERE call_id = {0} AND reason <> 'ended'"
 
@@ -190,8 +190,7 @@ class UnrunCalls(Repository):
     def _as_lost_starts(self, calls: Sequence[UnrunCall]) -> dict[CallId, UnrunCall]:
         """Return the expired calls that have started with `at_most_once`, with `LOST_START`."""
         expired = [unrun for unrun in calls if unrun.failure.type in BROKER_REASONS]
-        attempts = [(unrun.message.id, unrun.message.attempt) for unrun in expired]
-        started = {id_ for (id_,) in look_up(self.database, _STARTED, attempts)}
+        started = started_calls(self.database, [unrun.message for unrun in expired])
         return {
             unrun.message.id: structs.replace(unrun, failure=LOST_START)
             for unrun in expired

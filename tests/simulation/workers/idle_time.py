@@ -132,4 +132,6 @@ class IdleTime:
         (found["timeouts"],) = connection_of(self._control).execute(query, (now,)).fetchone()
         query = "SELECT count(*) FROM outbox"
         (found["outbox"],) = connection_of(self._control).execute(query).fetchone()
+        query = "SELECT count(*) FROM call_owner WHERE queue != ''"
+        (found["claims"],) = connection_of(self._control).execute(query).fetchone()
         return {place: count for place, count in found.items() if count}

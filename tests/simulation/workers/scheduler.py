@@ -48,6 +48,7 @@ class SchedulerProcess(Process):
         self._decided = DecidedCalls(control, self._flows)
         self._unrun = unrun_calls.UnrunCalls(control, self._flows)
         self._unrun._orphans.search_if_due = lambda *_, **__: None  # no socket is removed
+        self._claims = outbox.LeasedCalls(control)
         self._cron = Cron(control, self._flows, _NO_TERM)
         self._requests = RequestPasses(control, settling=0.0)
         tasks = (
@@ -109,6 +110,8 @@ class SchedulerProcess(Process):
     def _follow_leases(self) -> float:
         if self._has_row("call WHERE status = 'running'"):
             self._control.store.traffic.owners.reset_unattended()
+        if self._has_row("call_owner WHERE queue != ''"):
+            self._claims.reissue(self._control.clock.now())
         return _LEASES_INTERVAL
 
     def _end_unrun(self) -> float:
