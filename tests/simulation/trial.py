@@ -33,6 +33,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import embedded_recipes, recipe_reading, recipes, sockets
 from flowctl.services.records import tags
 from flowctl.services.runs import run_cancellations
+from flowctl.services.sources.planned_code import Origin
 from flowctl.services.waits import joins
 from tests.simulation import programs, values
 from tests.simulation.descent import Unspecified
@@ -78,7 +79,7 @@ def apply(control: Control, documents: dict[str, Document]) -> None:
         recipe = recipe_reading.from_values(json.loads(json.dumps(document)), name)
         recipe = recipes.as_copy(control, recipe)
         embedded_recipes.check(control, [recipe])
-        recipes.apply(control, recipes.plan(control, recipe))
+        recipes.apply(control, recipes.plan(control, recipe, origin=Origin.RECIPE))
 
 
 class Trial:
