@@ -413,7 +413,7 @@ def test_expired_claims_are_requeued_once(store: Store) -> None:
     store.traffic.recorder.commit([finished_commit("b")])
     back = store.traffic.outbox.reissue([claim("a", 1), claim("b", 1)])
     assert store.traffic.outbox.reissue([claim("a", 1)]) == []
-    assert back == [outgoing("a", "q", attempt=2, again=True)]
+    assert back == [outgoing("a", "q", attempt=2, polls=1, again=True)]
     assert store.traffic.outbox.list_unsent(LATER, 9) == back
 
 

@@ -135,13 +135,19 @@ class Outbox(Repository):
             if call_owners.end_claims(
                 self.database, CallOwnerRow.call_id == claim.call_id, is_unchanged
             ):
-                # `at_most_once` refuses only the attempt that has started; a further one would run.
-                attempt = claim.message.attempt + (claim.call_id not in started)
-                message = structs.replace(claim.message, attempt=attempt, again=True)
-                back.append(Outgoing(queue=claim.queue, message=message))
+                back.append(_after_lost_start(claim, starts_once=claim.call_id in started))
 
         put(self.database, [(outgoing.message.id, outgoing) for outgoing in back])
         return back
+
+
+def _after_lost_start(claim: Claim, *, starts_once: bool) -> Outgoing:
+    """Return the message of a claim as a further attempt, which uses no retry."""
+    message = claim.message
+    # `at_most_once` refuses only the attempt that has started, so a further one would run.
+    if not starts_once:
+        message = structs.replace(message, attempt=message.attempt + 1, polls=message.polls + 1)
+    return Outgoing(queue=claim.queue, message=message).as_repeat()
 
 
 def load_unsent(database: Database, owners: Sequence[str]) -> dict[CallId, list[Outgoing]]:
