@@ -50,7 +50,7 @@ def test_an_attempt_starts_once_until_it_is_retried(store: Store) -> None:
     assert starts.record("shop", [(second, "five")]) == {"a": "five"}
 
 
-def test_the_end_of_a_claim_is_no_further_attempt(store: Store) -> None:
+def test_the_end_of_a_claim_allows_no_further_start(store: Store) -> None:
     now = datetime.now(UTC)
     claims = [
         Claim(call_id=name, queue="shop.a.b", message=message(name), worker="w", expires_at=now)
@@ -61,7 +61,6 @@ def test_the_end_of_a_claim_is_no_further_attempt(store: Store) -> None:
 
     back = [sent.message for sent in store.traffic.outbox.reissue(claims)]
 
-    assert [sent.attempt for sent in back] == [1, 2]
     assert store.traffic.starts.earlier("shop", back) == {"single": "one"}
 
 

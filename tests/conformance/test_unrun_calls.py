@@ -21,6 +21,7 @@ from flowctl.model.addresses import is_trash
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.cancellation_keys import Recipient
 from flowctl.model.calls.canvas import Parallel, Pipeline, Step
 from flowctl.model.calls.joining import Arrival, Slot, collected
 from flowctl.model.calls.messages import Gather, Message, Outgoing, SendOptions
@@ -658,6 +659,16 @@ def test_a_key_is_free_after_a_purge_and_after_a_cancellation(control: Control) 
     answer = on_record(control, ended)
     assert answer.failure.message.endswith(f"its key was sent again as call {again}")
     assert again in [message.id for message in control.broker.peek(WORK)]
+
+
+def test_a_cancelled_call_keeps_its_key_if_its_start_is_stored(control: Control) -> None:
+    socket = set_up(control, network())
+    (started,) = calls.send(control, socket, ONE, SendOptions(key="started", delay=3600))
+    control.store.traffic.starts.record("n", [(stores.message(started), "token")])
+    cancellations.cancel(control, started)
+
+    keys = control.store.traffic.keys
+    assert keys.cancelled_unstarted(Recipient("n"), [started]) == set()
 
 
 def test_waiting_values_follow_their_plug_and_others_are_not_used(store: Store) -> None:

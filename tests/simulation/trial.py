@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from agentd.worker.commit.commits import DELIVERED_BEFORE
+from agentd.worker.commit.commits import POSSIBLE_START
 from flowctl.client.values import arguments, payload, value_of
 from flowctl.errors import Refused
 from flowctl.model.calls.approvals import Approval, Verdict
@@ -283,7 +283,7 @@ class Trial:
         nodes = self.flow.nodes
         ran = {a.call for a in observed.attempts if not nodes[a.socket].records_all}
         for call in self._control.store.traffic.calls.find(sorted(ran)):
-            if call.failure and DELIVERED_BEFORE in call.failure.message:
+            if call.failure and POSSIBLE_START in call.failure.message:
                 raise Unspecified("the duplicate of a call without a record has expired")
 
     def refuse_later_expiries(self, observed: Observed) -> None:

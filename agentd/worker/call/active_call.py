@@ -215,6 +215,11 @@ class ActiveCall(Struct):
         return is_repeat and self.place is None
 
     @property
+    def may_follow_claim(self) -> bool:
+        """Whether the scheduler may have sent it for a claim; no broker counts those returns."""
+        return self.message.again and self.message.attempt > 1
+
+    @property
     def needs_its_schedule(self) -> bool:
         """Whether it must not start if its run-time schedule was paused or deleted."""
         message = self.message

@@ -38,7 +38,7 @@ from flowctl.portable.formats.references import full_size
 
 log = logging.getLogger(__name__)
 
-DELIVERED_BEFORE = "its message was delivered before, so it may have started and had effects"
+POSSIBLE_START = "its message is a repeat, so the call may have started and had effects"
 
 
 class Commit(Struct):
@@ -93,13 +93,13 @@ def commit_of(call: ActiveCall, outcome: CallEnd) -> Commit:
 
 def _is_expired_repeat(call: ActiveCall, failure: Failure) -> bool:
     """Return whether an expired call may have started: a crash can leave no record of a start."""
-    return failure.message == EXPIRED.message and (call.redelivered or call.message.resent)
+    return failure.message == EXPIRED.message and (call.redelivered or call.message.again)
 
 
 def _judge_failure(call: ActiveCall, outcome: CallEnd, failure: Failure) -> None:
     """Note whether a failed call may have had effects, and whether that overrides its `retry`."""
     if _is_expired_repeat(call, failure):  # by Celery's `expires`; the call is cancelled
-        outcome.add_warning(DELIVERED_BEFORE)
+        outcome.add_warning(POSSIBLE_START)
     elif application_of_call(call).must_run_again(call, outcome):
         outcome.is_requeued = True
     elif call.starts_once and failure.reason in FROM_OUTSIDE:
@@ -166,7 +166,7 @@ def delay_commits(early: Iterable[tuple[ActiveCall, float]]) -> list[Commit]:
 
 def _refusal(call: ActiveCall, failure: Failure, at: datetime) -> Commit:
     if _is_expired_repeat(call, failure):
-        failure = failure.with_warning(DELIVERED_BEFORE)
+        failure = failure.with_warning(POSSIBLE_START)
 
     given = _refused_input(call)
     finished = reject(call.route, call.message, failure, at, call.gathers, given)

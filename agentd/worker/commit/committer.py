@@ -572,7 +572,7 @@ class Committer:
 
         runnable = []
         refused = []
-        suspects = [call.message.id for call in calls if call.suspect]
+        suspects = [call.message.id for call in calls if call.suspect or call.may_follow_claim]
         lost_starts = self._control.store.events.lost_starts(suspects) if suspects else Counter()
 
         for call in calls:

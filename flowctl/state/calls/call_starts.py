@@ -132,10 +132,15 @@ def _follows_from_backup(
     return not any(at and at > max(recoveries) for at in (retried_at, own and own.at))
 
 
-def started_calls(database: Database, messages: Sequence[Message]) -> set[CallId]:
-    """Return the calls with `at_most_once` that have started the attempts of these messages."""
-    attempts = [(message.id, message.attempt) for message in messages]
+def started_calls(database: Database, attempts: Sequence[tuple[CallId, int]]) -> set[CallId]:
+    """Return the calls with `at_most_once` that have started these attempts."""
     return {call_id for (call_id,) in look_up(database, _STARTED, attempts)}
+
+
+def extend_start(database: Database, lost: Message) -> None:
+    """Let the start of an attempt that has lost its worker also count for the next attempt."""
+    is_lost = [CallStartRow.call_id == lost.id, CallStartRow.attempt == lost.attempt]
+    update(database, CallStartRow, is_lost, attempt=lost.attempt + 1)
 
 
 def clear_starts(database: Database, ids: Sequence[str]) -> None:

@@ -127,27 +127,20 @@ class Outbox(Repository):
     @writing
     def reissue(self, claims: Sequence[Claim]) -> list[Outgoing]:
         """Convert expired claims to messages of the outbox, once each, and return those."""
-        started = call_starts.started_calls(self.database, [claim.message for claim in claims])
-
         back = []
         for claim in claims:
             is_unchanged = CallOwnerRow.expires_at == claim.expires_at
             if call_owners.end_claims(
                 self.database, CallOwnerRow.call_id == claim.call_id, is_unchanged
             ):
-                back.append(_after_lost_start(claim, starts_once=claim.call_id in started))
+                # The next attempt uses no retry, and `at_most_once` must refuse it.
+                lost = claim.message
+                message = structs.replace(lost, attempt=lost.attempt + 1, polls=lost.polls + 1)
+                call_starts.extend_start(self.database, lost)
+                back.append(Outgoing(queue=claim.queue, message=message).as_repeat())
 
         put(self.database, [(outgoing.message.id, outgoing) for outgoing in back])
         return back
-
-
-def _after_lost_start(claim: Claim, *, starts_once: bool) -> Outgoing:
-    """Return the message of a claim as a further attempt, which uses no retry."""
-    message = claim.message
-    # `at_most_once` refuses only the attempt that has started, so a further one would run.
-    if not starts_once:
-        message = structs.replace(message, attempt=message.attempt + 1, polls=message.polls + 1)
-    return Outgoing(queue=claim.queue, message=message).as_repeat()
 
 
 def load_unsent(database: Database, owners: Sequence[str]) -> dict[CallId, list[Outgoing]]:

@@ -28,6 +28,7 @@ from flowctl.model.ids import CallId, derived_id, is_id, with_dropped_steps
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.formats.fingerprints import Fingerprint
 from flowctl.portable.tasks.derived_ids import is_keyed_id
+from flowctl.state.calls.call_starts import started_calls
 from flowctl.state.calls.dropped import find_cancelled, find_marks
 from flowctl.state.db.bulk_sql import Row, chunks, insert_rows, look_up, upsert
 from flowctl.state.db.database import (
@@ -94,6 +95,8 @@ class ReusedKeys(Repository):
         if cancelled:
             # The run of an event may be cancelled after a wait has received the event.
             cancelled -= find_delivered(database, cancelled)
+            # After a crash, the record of the cancellation does not show the start.
+            cancelled -= started_calls(database, [(CallId(id_), 1) for id_ in cancelled])
         return cancelled | self.deleted_with_dropped_steps(recipient.network, ids)
 
     @reading

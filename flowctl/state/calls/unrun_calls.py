@@ -190,7 +190,8 @@ class UnrunCalls(Repository):
     def _as_lost_starts(self, calls: Sequence[UnrunCall]) -> dict[CallId, UnrunCall]:
         """Return the expired calls that have started with `at_most_once`, with `LOST_START`."""
         expired = [unrun for unrun in calls if unrun.failure.type in BROKER_REASONS]
-        started = started_calls(self.database, [unrun.message for unrun in expired])
+        attempts = [(unrun.message.id, unrun.message.attempt) for unrun in expired]
+        started = started_calls(self.database, attempts)
         return {
             unrun.message.id: structs.replace(unrun, failure=LOST_START)
             for unrun in expired

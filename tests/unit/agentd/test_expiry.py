@@ -141,9 +141,9 @@ def test_expired_calls_leave_their_batch_but_not_while_the_admission_reads_its_l
 
 
 @pytest.mark.parametrize("by_celery", [False, True])
-@pytest.mark.parametrize(("redelivered", "resent"), [(False, False), (True, False), (False, True)])
-def test_the_expiry_of_a_repeated_message_warns_of_effects(redelivered, resent, by_celery) -> None:
-    call = flows.item(flows.route(), resent=resent)
+@pytest.mark.parametrize(("redelivered", "again"), [(False, False), (True, False), (False, True)])
+def test_the_expiry_of_a_repeated_message_warns_of_effects(redelivered, again, by_celery) -> None:
+    call = flows.item(flows.route(), again=again)
     call.redelivered = redelivered
 
     if by_celery:
@@ -156,4 +156,4 @@ def test_the_expiry_of_a_repeated_message_warns_of_effects(redelivered, resent, 
 
     failure = commit.finished.call.failure
     assert failure.type == ("cancelled" if by_celery else "expired")
-    assert ("may have started and had effects" in failure.message) == (redelivered or resent)
+    assert ("may have started and had effects" in failure.message) == (redelivered or again)

@@ -87,7 +87,9 @@ def test_suspect_call_starts_after_its_start_is_recorded(
     assert store.events.lost_starts(["c1"])["c1"] == 1
 
 
+@pytest.mark.parametrize("was_claimed", [False, True])
 def test_call_that_always_loses_its_worker_is_abandoned(
+    was_claimed: bool,
     keeper: Committer,
     store: Store,
     runnable: SimpleQueue[list[ActiveCall]],
@@ -95,7 +97,8 @@ def test_call_that_always_loses_its_worker_is_abandoned(
 ) -> None:
     events = [start_event(came_back(9), NOW) for _ in range(MAX_STARTS - 1)]
     store.events.add(events)
-    keeper.look_up([one := came_back(99)])
+    one = item(route(), attempt=MAX_STARTS, again=True) if was_claimed else came_back(99)
+    keeper.look_up([one])
     assert runnable.get(timeout=TIMEOUT) == [one]
     store.events.add(events[:1])
     keeper.look_up([one])
