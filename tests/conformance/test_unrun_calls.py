@@ -44,7 +44,7 @@ from flowctl.services.calls.results import RecordedCall
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control, open_control
 from flowctl.services.leader.flow_cache import FlowCache
-from flowctl.services.networks import renaming, undo
+from flowctl.services.networks import networks, renaming, undo
 from flowctl.services.queues import backlog, queues, trash
 from flowctl.services.queues.unrun_calls import destination_of, end_orphaned
 from flowctl.state.store import Store
@@ -669,6 +669,18 @@ def test_a_cancelled_call_keeps_its_key_if_its_start_is_stored(control: Control)
 
     keys = control.store.traffic.keys
     assert keys.cancelled_unstarted(Recipient("n"), [started]) == set()
+
+
+def test_a_deleted_network_keeps_the_starts_of_messages_in_the_trash(control: Control) -> None:
+    socket = set_up(control, network())
+    (purged,) = calls.send(control, socket, ONE)
+    messages = [stores.message(purged), stores.message("ended")]
+    starts = control.store.traffic.starts
+    starts.record("n", [(message, "token") for message in messages])
+
+    networks.delete(control, "n", purge=True)
+
+    assert starts.earlier("n", messages) == {purged: "token"}
 
 
 def test_waiting_values_follow_their_plug_and_others_are_not_used(store: Store) -> None:

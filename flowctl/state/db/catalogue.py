@@ -992,7 +992,9 @@ CALL_START = Declaration(
         },
     ),
     renaming=Renaming.FOLLOWS,
-    deletion=Deletion.PURGED,
+    deletion=ByCode(
+        "networks/network_deletion.py", "`undo` can return the messages of some calls."
+    ),
     retention=Retention.WITH_CALL,
     backup=ByCode("backup/restoring.py", "The runs with waiting messages are marked."),
 )

@@ -25,6 +25,7 @@ from flowctl.state.db.tables import (
 from flowctl.state.db.traffic_tables import (
     IS_UNRUN,
     CallRow,
+    CallStartRow,
     FinishedCountRow,
     HeldCallRow,
     PartCountRow,
@@ -92,6 +93,9 @@ def _purge(database: Database, network: str) -> dict[str, int]:
     canvas_deletion.forget_abandoned(database, *is_deleted)
     _forget_counts(database, is_own & ~is_purged & ~is_left)
     deleted_calls = delete(database, CallRow, *is_deleted)
+
+    has_record = fn.EXISTS(CallRow.select(SQL("1")).where(CallRow.id == CallStartRow.call_id))
+    delete(database, CallStartRow, CallStartRow.network == network, ~has_record)
     return {"call": deleted_calls, "result": counts["result"], "event": counts["event"]}
 
 
