@@ -14,7 +14,7 @@ def note(store: Store, action: str, call: str = "c1", kind: str = "call") -> Non
 
 def test_starts_are_counted_from_the_last_outcome_on(store: Store) -> None:
     assert store.events.lost_starts(["c1"])["c1"] == 0
-    for action in (STARTED, "retried", STARTED, ORPHANED, "log", STARTED):
+    for action in (STARTED, "retried", STARTED, ORPHANED, ORPHANED, "log", STARTED):
         note(store, action)
     note(store, STARTED, call="c2")
     note(store, STARTED, kind="worker")

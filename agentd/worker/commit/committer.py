@@ -25,7 +25,7 @@ from typing import Any, TypeVar
 
 from msgspec import structs
 
-from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.active_call import SUSPECT_AFTER, ActiveCall
 from agentd.worker.call.joins import complete
 from agentd.worker.commit.approvals import store_approvals
 from agentd.worker.commit.commits import Commit, CommitterCallbacks, unrun_commits
@@ -577,6 +577,7 @@ class Committer:
 
         for call in calls:
             call.lost_starts = lost_starts[call.message.id]
+            call.suspect |= call.lost_starts > SUSPECT_AFTER
             if failure := crash_loop_failure(call):
                 refused.append((call, failure))
             else:

@@ -137,6 +137,7 @@ class Events(Repository):
     def lost_starts(self, call_ids: Sequence[str]) -> Counter[str]:
         """Count the starts of each call since its last outcome."""
         counts: Counter[str] = Counter()
+        last_actions: dict[str, str] = {}
         fields = [EventRow.id, EventRow.object, EventRow.action]
         for chunk in chunks(call_ids):
             where = [
@@ -147,7 +148,9 @@ class Events(Repository):
             for _, call_id, action in sorted(
                 select(self.database, fields, *where, EventRow.kind == "call")
             ):
-                counts[call_id] = 0 if action in OUTCOMES else counts[call_id] + 1
+                is_new_start = (last_actions.get(call_id), action) != (STARTED, ORPHANED)
+                counts[call_id] = 0 if action in OUTCOMES else counts[call_id] + is_new_start
+                last_actions[call_id] = action
         return counts
 
     @reading

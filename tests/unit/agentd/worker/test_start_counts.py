@@ -100,6 +100,7 @@ def test_call_that_always_loses_its_worker_is_abandoned(
     one = item(route(), attempt=MAX_STARTS, again=True) if was_claimed else came_back(99)
     keeper.look_up([one])
     assert runnable.get(timeout=TIMEOUT) == [one]
+    assert one.suspect  # so that it starts apart from its batch
     store.events.add(events[:1])
     keeper.look_up([one])
     assert runnable.get(timeout=TIMEOUT) == []
