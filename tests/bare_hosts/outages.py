@@ -137,7 +137,8 @@ class Outages:
         hosts = sorted(self._site.hosts)
         self._admin.await_balance(hosts, EXECUTORS)
         until(lambda: not self._misses_a_member(), "the alerts of the last outage end", pause=3)
-        self.load.database_host = next((host for host in hosts if host not in dead), hosts[0])
+        # If all fail, some outages still ask the database after the first has died.
+        self.load.database_host = next((host for host in hosts if host not in dead), dead[-1])
         with self.load.running(allows_refusals=True, allows_repeats=True):
             self.load.await_long_call(dead[0])
             outage = Outage(title, dead)
