@@ -99,7 +99,10 @@ class Endings:
             if bool(handled_failures.letters_warning(control, queue)) != is_handled:
                 yield Violation("wrong warning for dead letters", queue)
             counts = [sum(queues.retry(control, queue, [], limit=n).values()) for n in (1, 0)]
-            if counts != [1, len(letters) - 1] or cancelled_runs.describe_left_out(control, queue):
+            # A crash may have left two letters of one call.
+            rests = range(len({letter.id for letter in letters}) - 1, len(letters))
+            is_complete = counts[0] == 1 and counts[1] in rests
+            if not is_complete or cancelled_runs.describe_left_out(control, queue):
                 yield Violation("dead letters are not sent", f"{counts} of {len(letters)}")
             sent |= {letter.id for letter in letters}
         retrying.retry(control, [call for call in retriable if call.id not in sent])

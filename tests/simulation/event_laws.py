@@ -79,7 +79,9 @@ class EventLaws:
             if not self._records.has_retry_as_new_call:
                 yield "trace", end["traceparent"] == self._traces.get(call.run_id, "")
             seconds = datetime.fromisoformat(end["at"]).timestamp() - attempt.end
-            yield "time", abs(seconds) < self._trial.slack or node.composes  # it adds real time
+            # The ledger has the members of a batch in turn, but they end together.
+            slack = self._trial.slack * attempt.batch
+            yield "time", abs(seconds) < slack or node.composes  # it adds real time
 
     def _of_outcome(self, call: Call, node: Node) -> Claims:
         actions = self._actions(call)

@@ -9,7 +9,7 @@ from itertools import pairwise
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import TERMINAL, CallStatus
-from tests.simulation.functions import Attempt
+from tests.simulation.functions import Attempt, called_at
 from tests.simulation.graph import Node
 from tests.simulation.interpreter import Expected
 from tests.simulation.laws import Claims, Violation, unmet
@@ -59,7 +59,8 @@ class RecordLaws:
         yield "worker", call.worker and call.agent
         yield "version", call.version
         slack = self._trial.slack
-        yield "start", call.started_at and abs(call.started_at.timestamp() - last.start) < slack
+        began = called_at(last, self._trial.ledger.read()) if last.batch > 1 else last.start
+        yield "start", call.started_at and abs(call.started_at.timestamp() - began) < slack
         yield "end", call.finished_at and call.finished_at.timestamp() > last.end - slack
         yield "duration", call.duration is not None
         if node.kind in ("task", "generator", "listing", "chooser") and "wait" not in node.keys:

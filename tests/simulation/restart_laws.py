@@ -97,7 +97,12 @@ class Restarts:
         has_failed = summary.has_ended and status in (CallStatus.FAILED, CallStatus.CANCELLED)
         awaits_clean_up = any("cleans up" in warning for warning in warnings)
         repairs = self._control.store.traffic.settlements.of_calls([run])
-        if {row.successor for row in repairs if row.has_new_call} != {*new, *replay}:
+        has_started = any(attempt.call == run for attempt in self._trial.ledger.read())
+        is_free = status is CallStatus.CANCELLED and not has_started  # as for any other send
+        if not is_free and {row.successor for row in repairs if row.has_new_call} != {
+            *new,
+            *replay,
+        }:
             yield Violation("a repair is not on record", f"{send.target}: {repairs}")
         if replay:
             # A replay that has failed by now is replaced together with its original.

@@ -155,18 +155,23 @@ TESTED = (
         (433, 612, 1010, 1228, 2360, 2522, 3044),
         (1624, 2638, 2652, 2957, 3122, 3415, 3956, 200065, 64198574),
     ),
+    Seeds("purged-keys", SERIES["combined-disturbed-workers"], (), (95412656,)),
+    Seeds("free-keys", SERIES["restarts"], (), (95412590,)),
     Seeds(
         "repaired-extensions",
         SERIES["extensions"],
         (136, 149),
-        (145, 193, 196, 16541013, 32017039, 88060780),
+        (145, 193, 196, 16541013, 32017039, 88060780, 95412584),
     ),
     Seeds("repaired-advice", SERIES["advice"], (), (32017035, 88060781)),
     Seeds(
         "repaired-combined", SERIES["combined"], (), (25, 10958627, 10958633, 10958655, 16541000)
     ),
     Seeds(
-        "repaired-combined-workers", SERIES["combined-workers"], (), (10958624, 16541042, 64198573)
+        "repaired-combined-workers",
+        SERIES["combined-workers"],
+        (),
+        (10958624, 16541042, 64198573, 95412608, 95412697),
     ),
     Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),
     Seeds("rare-histories", _rare_history, (480, 577, 646, 1470, 1718, 2604, 2991)),

@@ -81,12 +81,23 @@ class StateLaws:
             for run in self._trial.sends_by_run()
         }
 
+    def _runs_despite_purge(self, run: str, claim: _Claim, attempts: list[Attempt]) -> bool:
+        """Return whether a purge took one message of a repeated key, while a worker had the other."""
+        is_repeated = self._trial.sends_by_run()[run].form == "twice"
+        has_purge = any(name == "purge" for _, name in self._flow.disturbances)
+        starts = [attempt.start for attempt in attempts if attempt.call == run]
+        follows_at_once = bool(starts) and 0 < min(starts) - claim.at < self._trial.slack
+        return is_repeated and has_purge and follows_at_once
+
     def early_ends(self, observed: Observed) -> list[Violation]:
         """Check the claims so far, and forget them: the user may now retry."""
         found = []
         all_attempts = [*observed.attempts, *self._trial.ledger.lost()]
         for (run, view), claim in self._claims.items():
             own = [attempt for attempt in observed.attempts if attempt.run == run]
+            if self._runs_despite_purge(run, claim, own):
+                continue
+
             # Without a record, the duplicate of a finished call runs after a crash; see guarantees.md.
             untracked = {
                 a.call
