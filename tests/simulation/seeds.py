@@ -156,7 +156,7 @@ TESTED = (
         (1624, 2638, 2652, 2957, 3122, 3415, 3956, 200065, 64198574),
     ),
     Seeds("purged-keys", SERIES["combined-disturbed-workers"], (), (95412656,)),
-    Seeds("free-keys", SERIES["restarts"], (), (95412590,)),
+    Seeds("cancelled-keys", SERIES["restarts"], (), (95412590, 95412614)),
     Seeds(
         "repaired-extensions",
         SERIES["extensions"],

@@ -243,7 +243,10 @@ def start(control: Control, prepared: PreparedCanvases) -> Committed:
     control.may_write(Right.SEND, *{launch.call.network for launch in prepared.launches})
     ended = control.store.traffic.calls.ended_calls(prepared.ids()) if prepared.inputs else []
     have_all_ended = bool(ended) and len(ended) == len(prepared.launches)
+    restart_warnings = prepared.restart.warnings if prepared.restart else ()
     if have_all_ended and all(_is_cancelled(control, call) for call in ended):
+        for warning in restart_warnings:  # they say why the key does not start again
+            send_warnings.warn(warning)
         raise cancelled_key(ended[0].id)
     has_same_steps = bool(prepared.inputs) and canvas_keys.check(
         control, prepared.ids()[0], prepared.sockets
@@ -259,7 +262,6 @@ def start(control: Control, prepared: PreparedCanvases) -> Committed:
     first_steps = [step for steps in committed.next_steps.values() for step in steps]
     publishing.publish_stored(control, first_steps, prepared.sockets)
 
-    restart_warnings = prepared.restart.warnings if prepared.restart else ()
     for warning in restart_warnings:
         send_warnings.warn(warning)
 
