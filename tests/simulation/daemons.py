@@ -171,7 +171,9 @@ class _ClusterRuntime:
     def _work(self, trials: Sequence[Trial]) -> list[str]:
         """Return what is queued, runs, or waits for a time."""
         control = self.control
-        found: list[str] = []
+        # A full queue leaves a message in the outbox for longer than `_QUIET`.
+        unsent = control.store.traffic.outbox.list_unsent(control.clock.now(), ROUND)
+        found: list[str] = [f"outbox: {sent.queue}" for sent in unsent]
         for network in self._networks:
             own = waits.list_waits(control, network, groups=0)
             for trial in trials:
