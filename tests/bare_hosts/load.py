@@ -176,7 +176,7 @@ class Load:
         )
         assert not lost, self._report(lost)
         assert allows_refusals or refused == {}
-        assert allows_repeats or repeated == []
+        assert allows_repeats or repeated == [], repeated
         # A send that failed may have arrived.
         assert _runs_of(list(accepted)) <= set(runs) <= _runs_of([*accepted, *refused])
         results = self._results()
