@@ -216,7 +216,7 @@ class ActiveCall(Struct):
 
     @property
     def may_follow_claim(self) -> bool:
-        """Whether the scheduler may have sent it for a claim; no broker counts those returns."""
+        """Whether it may repeat a long call whose worker died; brokers do not count that."""
         return self.message.again and self.message.attempt > 1
 
     @property

@@ -127,7 +127,7 @@ class CallEnd(msgspec.Struct):
     """The whole input of the function, or its stand-in; None for that in the message."""
 
     def add_warning(self, warning: str) -> None:
-        """Extend the message of the failure; one that the application has handled stays so."""
+        """Add a warning to the failure, and keep `entries` valid if they belong to it."""
         assert self.failure is not None
         is_handled = self.failure is self.reported_failure
         self.failure = self.failure.with_warning(warning)

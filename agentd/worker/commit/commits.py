@@ -97,7 +97,7 @@ def _is_expired_repeat(call: ActiveCall, failure: Failure) -> bool:
 
 
 def _judge_failure(call: ActiveCall, outcome: CallEnd, failure: Failure) -> None:
-    """Note whether a failed call may have had effects, and whether that overrides its `retry`."""
+    """Warn of an expired repeat, or force or forbid another start, whatever `retry` says."""
     if _is_expired_repeat(call, failure):  # by Celery's `expires`; the call is cancelled
         outcome.add_warning(POSSIBLE_START)
     elif application_of_call(call).must_run_again(call, outcome):
