@@ -169,6 +169,7 @@ def test_an_alarm_stops_publishes_and_no_acks(
     publish(broker, queue, 30)
     rabbit_server.limit_memory("10MB")
     try:
+        until(broker.block_reason, "the alarm has not reached the connection")
         with pytest.raises(BrokerUnavailable, match="memory") as caught:
             broker.publish([outgoing(queue, "late")], timeout=5)
         assert "free memory" in caught.value.remedy
