@@ -57,6 +57,8 @@ _TIMEOUTS_SHARE = 3.0
 """Seconds for which one socket may delay the others while many of its values time out."""
 EXPIRED_AT_ONCE = 200
 """Messages at the beginning of a queue that are checked for `expires`."""
+_DELETED_AT_ONCE = 50
+"""RabbitMQ searches the queue for each message. The others follow, as the queue has changed."""
 _REST_FACTOR = 10
 """A queue is read for at most about a tenth of the time."""
 
@@ -272,6 +274,14 @@ class _Watched:
     """The messages that the last read has found."""
 
 
+@dataclass(slots=True)
+class _Found:
+    """The messages that one read of a queue has found."""
+
+    ids: list[CallId] = field(default_factory=list)
+    expired_ids: list[CallId] = field(default_factory=list)
+
+
 class _QueueReader:
     """Reads dead letters and orphaned queues when they have changed, and ends their calls."""
 
@@ -313,21 +323,29 @@ class _QueueReader:
     def _read(self, name: QueueName, watched: _Watched) -> None:
         """End the calls of the messages in a queue, and set the time of its next read."""
         began = self._control.clock.monotonic()
-        read_ids: list[str] = []
+        found = _Found()
         end_calls = unrun_calls.end_expired if is_dead(name) else unrun_calls.end_orphaned
-        end_calls(self._control, name, self._pages(name, watched.read_ids, read_ids))
+        end_calls(self._control, name, self._pages(name, watched.read_ids, found))
+
+        if is_dead(name):
+            self._delete_finished(name, found.expired_ids)
+
         now = self._control.clock.monotonic()
-        watched.read_ids = set(read_ids)
+        watched.read_ids = set(found.ids)
         watched.rests_until = now + _REST_FACTOR * (now - began)
-        if len(read_ids) < watched.length:  # RabbitMQ hides the messages that a command is reading
+        if len(found.ids) < watched.length:  # RabbitMQ hides the messages that a command is reading
             watched.read_at = now + COMMAND_PAUSE
         else:
             watched.read_at = now + REREAD_AFTER
 
-    def _pages(
-        self, name: QueueName, earlier: set[str], read_ids: list[str]
-    ) -> Iterator[list[Message]]:
-        """Yield the messages of a queue whose calls may have to end; add all IDs to `read_ids`.
+    def _delete_finished(self, dead: QueueName, expired_ids: list[CallId]) -> None:
+        """Delete the expired duplicates of calls that have succeeded, which a crash can leave."""
+        finished = self._control.store.traffic.retries.find_finished(expired_ids)
+        for call_id in sorted(finished)[:_DELETED_AT_ONCE]:
+            self._control.broker.remove(dead, call_id)
+
+    def _pages(self, name: QueueName, earlier: set[str], found: _Found) -> Iterator[list[Message]]:
+        """Yield the messages of a queue whose calls may have to end; add all to `found`.
 
         A message that an `earlier` read has found is skipped unless its call was queued again or
         has lost its worker: its record may have expired or been deleted since.
@@ -335,7 +353,9 @@ class _QueueReader:
         if earlier:
             earlier = earlier - self._control.store.traffic.owners.interrupted().keys()
         for page in queues.browse(self._control, name):
-            read_ids.extend(message.id for message in page)
+            found.ids += [message.id for message in page]
+            found.expired_ids += [message.id for message in page if message.reason == "expired"]
+
             known = [message.id for message in page if message.id in earlier]
             skipped = set(known) - self._control.store.traffic.retries.find_requeued(known)
             yield [message for message in page if message.id not in skipped]

@@ -427,6 +427,26 @@ def test_an_expiry_fails_its_run_with_track_none_and_records_no_input(control: C
     assert control.store.traffic.calls.input("c1") is None
 
 
+def test_expired_duplicates_of_finished_calls_are_deleted(
+    control: Control, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(unrun_calls, "_DELETED_AT_ONCE", 1)
+    set_up(control, network(ttl=3600))
+    control.store.traffic.recorder.commit([stores.finished_commit(id_) for id_ in ("c1", "c3")])
+    for call_id in ("c1", "c2", "c3", "c1"):
+        expire(control, WORK, stores.message(call_id))
+
+    leader = scheduler(control)
+    for _ in range(4):
+        leader.run()
+
+    assert [letter.id for letter in queues.peek(control, f"{WORK}.dead")] == ["c2"]
+    assert (end_of(control, "c1"), end_of(control, "c2")) == (
+        ("finished", ""),
+        ("failed", "expired"),
+    )
+
+
 def test_undo_of_a_purge_returns_no_call_that_a_copy_has_finished(control: Control) -> None:
     finished, other = calls.send(control, set_up(control, network()), [*ONE, *ONE])
     queues.purge(control, WORK)

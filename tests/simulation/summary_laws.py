@@ -170,9 +170,7 @@ class SummaryLaws:
         call = self._records.calls.get(call_id)
         yield "origin", letter.origin
         yield "expiry", letter.expires is None or letter.reason == "expired"
-        # After a crash, the returned message of a call that has succeeded may outlive its `ttl`.
-        is_duplicate = self._trial.outages and letter.reason == "expired" and letter.again
-        if call and not (is_duplicate and call.status is CallStatus.FINISHED):
+        if call:
             yield "status", call.status is CallStatus.FAILED and not call.is_caught
             yield "reason", letter.reason.startswith(_type(call))
             yield "attempt", letter.attempt == call.attempt
