@@ -276,6 +276,7 @@ def test_a_reboot_of_the_primary_interrupts_no_call(
     journal = site.sh(host, f"journalctl {since} _PID=1")
     for server in ("patroni", "rabbitmq-server"):
         assert journal.index("Stopped flowctl-agentd") < journal.index(f"Stopping {server}")
+    assert journal.index("Stopped rabbitmq-server") < journal.index("Stopped patroni")
 
 
 @pytest.mark.usefixtures("load")

@@ -6,12 +6,13 @@ import json
 
 from flowctl.features.hosts.rules.servers.configuration import NAME, POSTGRES_PORT
 
-REVISION = 3
+REVISION = 4
 """Increase it after a change of these settings; members with a lower one then get them."""
 CHANGE = (
     "update the settings of the member, without a restart: fail over during large writes, "
-    "copy a standby that is too far behind, always restart a failed server, and let RabbitMQ 4 "
-    "start with two of three nodes (the feature flag khepri_db, which cannot be disabled again)"
+    "copy a standby that is too far behind, always restart a failed server, stop RabbitMQ before "
+    "Postgres at a shutdown, and let RabbitMQ 4 start with two of three nodes (the feature flag "
+    "khepri_db, which cannot be disabled again)"
 )
 
 PATRONI: dict[str, object] = {
@@ -102,6 +103,11 @@ Wants={TIMER}
 [Service]
 # Postgres recovers from the loss of one process; by default, systemd would stop Patroni, too.
 OOMPolicy=continue
+# When RabbitMQ stops, workers need Postgres to lease the calls whose messages return to the queues.
+# With `Before=`, RabbitMQ would also wait for Patroni at a boot, which waits for other hosts.
+ExecStop=-+/usr/bin/timeout 25 /bin/sh -c \\
+    'while systemctl list-jobs --no-legend rabbitmq-server.service | grep -qw stop; \\
+    do sleep 0.5; done'
 """,
         _SCRIPT: COPY_STALE_STANDBY,
         _BROKER_SCRIPT: START_LAST_TWO_NODES,
