@@ -5,6 +5,7 @@ All ways to retry must have the result of `flowctl errors retry --all`.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 
@@ -99,9 +100,10 @@ class Endings:
             if bool(handled_failures.letters_warning(control, queue)) != is_handled:
                 yield Violation("wrong warning for dead letters", queue)
             counts = [sum(queues.retry(control, queue, [], limit=n).values()) for n in (1, 0)]
-            # A crash may have left two letters of one call.
-            rests = range(len({letter.id for letter in letters}) - 1, len(letters))
-            is_complete = counts[0] == 1 and counts[1] in rests
+            # A crash may have left two letters of one call, which may leave together.
+            copies = Counter(letter.id for letter in letters)
+            is_first_call = 1 <= counts[0] <= copies[letters[0].id]
+            is_complete = is_first_call and len(copies) <= sum(counts) <= len(letters)
             if not is_complete or cancelled_runs.describe_left_out(control, queue):
                 yield Violation("dead letters are not sent", f"{counts} of {len(letters)}")
             sent |= {letter.id for letter in letters}

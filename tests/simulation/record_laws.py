@@ -125,7 +125,8 @@ class RecordLaws:
             place = (failure.socket, failure.call_id, failure.run_id, failure.worker)
             yield "place of the failure", place == (call.socket, call.id, call.run_id, call.worker)
             yield "attempt of the failure", failure.attempt == call.attempt
-            yield "traceback", failure.type in failure.traceback
+            # The ledger omits an attempt that diverges, which raises no exception.
+            yield "traceback", failure.type in failure.traceback or failure.type == "diverged"
             last = self._attempts[call.id][-1]
             if not (call.canvas or self._flow.nodes[last.socket].records_failed_inputs):
                 yield "payload despite track", failure.input is None and not call.output

@@ -86,8 +86,9 @@ class StateLaws:
         is_repeated = self._trial.sends_by_run()[run].form == "twice"
         has_purge = any(name == "purge" for _, name in self._flow.disturbances)
         starts = [attempt.start for attempt in attempts if attempt.call == run]
-        follows_at_once = bool(starts) and 0 < min(starts) - claim.at < self._trial.slack
-        return is_repeated and has_purge and follows_at_once
+        # The record changes only when the worker reports the call, a moment after its start.
+        is_at_start = bool(starts) and abs(min(starts) - claim.at) < self._trial.slack
+        return is_repeated and has_purge and is_at_start
 
     def early_ends(self, observed: Observed) -> list[Violation]:
         """Check the claims so far, and forget them: the user may now retry."""
