@@ -160,10 +160,7 @@ def join_value(call: ActiveCall, admission: Admission) -> Decision | None:
     if not is_join(call, admission.arguments):
         return None
     # A held or retried call has completed its join, and expires later with all its values.
-    # A call that starts once may have completed it before a crash; only its look-up shows that.
-    may_have_started = call.starts_once and (call.redelivered or call.message.again)
-    is_new = call.place is None and call.message.attempt == 1 and not may_have_started
-    if is_new and refuse_expired(call, admission):
+    if call.place is None and call.message.attempt == 1 and refuse_expired(call, admission):
         return EXPIRED
     try:
         return arrival(call, admission.arguments(call))

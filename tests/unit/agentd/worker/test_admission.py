@@ -13,7 +13,6 @@ from agentd.worker.call.active_call import SUSPECT_AFTER, ActiveCall, CallState
 from agentd.worker.call.routing import MAX_HOPS
 from agentd.worker.intake.admission import Admission, Decisions
 from flowctl.base.clock import SystemClock
-from flowctl.model.calls.call_events import LOST_START
 from flowctl.model.calls.canvas import BOUND
 from flowctl.model.calls.held_calls import LimitPlace
 from flowctl.model.calls.pointers import Pointer
@@ -387,22 +386,6 @@ def test_an_expired_retry_fetches_the_other_values_of_its_join(admission: Admiss
     decisions = admission.admit([first, retry], 0.0)
     assert [call for call, _ in decisions.refused] == [first]
     assert [call for call, _ in decisions.arrivals] == [retry]
-
-
-def test_an_expired_value_that_may_have_started_once_is_joined_and_looked_up(
-    admission: Admission,
-) -> None:
-    first, repeat = new("c1", "left", expires=NOW), new("c2", "left", expires=NOW, again=True)
-    for call in (first, repeat):
-        call.has_expired = call.starts_once = True
-
-    decisions = admission.admit([first, repeat], 0.0)
-    assert [call for call, _ in decisions.refused] == [first]
-    assert [call for call, _ in decisions.arrivals] == [repeat]
-
-    repeat.refusal = LOST_START
-    ((_, outcome),) = admission.admit([repeat], 0.0).ended
-    assert outcome.failure.type == "interrupted"
 
 
 def test_a_call_of_a_removed_socket_is_still_checked_by_its_schema(admission, executors) -> None:
