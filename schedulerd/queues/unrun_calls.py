@@ -279,7 +279,8 @@ class _Found:
     """The messages that one read of a queue has found."""
 
     ids: list[CallId] = field(default_factory=list)
-    expired_ids: list[CallId] = field(default_factory=list)
+    expired: dict[CallId, datetime | None] = field(default_factory=dict)
+    """When the first expired message of each call was sent."""
 
 
 class _QueueReader:
@@ -328,7 +329,7 @@ class _QueueReader:
         end_calls(self._control, name, self._pages(name, watched.read_ids, found))
 
         if is_dead(name):
-            self._delete_finished(name, found.expired_ids)
+            self._delete_finished(name, found.expired)
 
         now = self._control.clock.monotonic()
         watched.read_ids = set(found.ids)
@@ -338,10 +339,14 @@ class _QueueReader:
         else:
             watched.read_at = now + REREAD_AFTER
 
-    def _delete_finished(self, dead: QueueName, expired_ids: list[CallId]) -> None:
+    def _delete_finished(self, dead: QueueName, expired: dict[CallId, datetime | None]) -> None:
         """Delete the expired duplicates of calls that have succeeded, which a crash can leave."""
-        finished = self._control.store.traffic.retries.find_finished(expired_ids)
-        for call_id in sorted(finished)[:_DELETED_AT_ONCE]:
+        traffic = self._control.store.traffic
+        finished = traffic.calls.find(sorted(traffic.retries.find_finished(list(expired))))
+
+        # Two sends of a Celery task ID can share a record; the letter of the other one stays.
+        duplicates = [call.id for call in finished if call.sent_at == expired[call.id]]
+        for call_id in duplicates[:_DELETED_AT_ONCE]:
             self._control.broker.remove(dead, call_id)
 
     def _pages(self, name: QueueName, earlier: set[str], found: _Found) -> Iterator[list[Message]]:
@@ -354,7 +359,9 @@ class _QueueReader:
             earlier = earlier - self._control.store.traffic.owners.interrupted().keys()
         for page in queues.browse(self._control, name):
             found.ids += [message.id for message in page]
-            found.expired_ids += [message.id for message in page if message.reason == "expired"]
+            for message in page:
+                if message.reason == "expired":
+                    found.expired.setdefault(message.id, message.sent_at)
 
             known = [message.id for message in page if message.id in earlier]
             skipped = set(known) - self._control.store.traffic.retries.find_requeued(known)

@@ -432,19 +432,19 @@ def test_expired_duplicates_of_finished_calls_are_deleted(
 ) -> None:
     monkeypatch.setattr(unrun_calls, "_DELETED_AT_ONCE", 1)
     set_up(control, network(ttl=3600))
-    control.store.traffic.recorder.commit([stores.finished_commit(id_) for id_ in ("c1", "c3")])
+    finished = [stores.finished_commit(call_id) for call_id in ("c1", "c3", "c4")]
+    control.store.traffic.recorder.commit(finished)
     for call_id in ("c1", "c2", "c3", "c1"):
-        expire(control, WORK, stores.message(call_id))
+        expire(control, WORK, stores.message(call_id, sent_at=stores.NOON))
+    expire(control, WORK, stores.message("c4", sent_at=stores.NOON + timedelta(seconds=1)))
 
     leader = scheduler(control)
     for _ in range(4):
         leader.run()
 
-    assert [letter.id for letter in queues.peek(control, f"{WORK}.dead")] == ["c2"]
-    assert (end_of(control, "c1"), end_of(control, "c2")) == (
-        ("finished", ""),
-        ("failed", "expired"),
-    )
+    assert [letter.id for letter in queues.peek(control, f"{WORK}.dead")] == ["c2", "c4"]
+    assert end_of(control, "c1") == ("finished", "")
+    assert end_of(control, "c2") == ("failed", "expired")
 
 
 def test_undo_of_a_purge_returns_no_call_that_a_copy_has_finished(control: Control) -> None:
