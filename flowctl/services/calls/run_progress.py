@@ -67,7 +67,7 @@ class RunProgress:
                 remedy="wait for the result of a call, or use an account that may read",
             )
 
-        if state.awaited and state.is_at_rest:
+        if state.awaited and state.is_at_rest and state.status is RunStatus.JOIN:
             return self._awaits_retry(state)
 
         if names := state.queues(RunStatus.QUEUED):
