@@ -192,7 +192,8 @@ class Follower:
                     found.append(Advice("status", finding.remedy))
         failed = control.store.traffic.calls.with_status(state.id, [CallStatus.FAILED])
         troubles = self._troubles(state.id)
-        untreated = [call.id for call in failed if (call.id, call.finished_at) in troubles]
+        uncaught = [call for call in failed if not call.is_caught]
+        untreated = [call.id for call in uncaught if (call.id, call.finished_at) in troubles]
         if untreated and (not found or self._random.random() < 0.4):
             return [self._attempt(state, verb, self._random.choice(untreated))]
         return found

@@ -66,6 +66,6 @@ def naming_removed_sockets(control: Control) -> Iterator[None]:
     present = {(socket.network, socket.name) for socket in control.store.flows.sockets()}
     for run in sorted(runs):
         for place in found_runs.describe(control, Match(run, "", "", control.clock.now())).places:
-            if place.status is RunStatus.QUEUED and place.detail not in _OTHER_REASONS:
+            if place.status is RunStatus.QUEUED and not place.detail.startswith(_OTHER_REASONS):
                 is_removed = (place.network, place.socket) not in present
                 assert place.detail.endswith("was removed") == is_removed, f"find reports {place}"

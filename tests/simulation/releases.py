@@ -70,7 +70,10 @@ def run(flow: ReleaseFlow, accounts: Accounts) -> Outcome:
     outcome = Outcome(flow)
     for position, (name, choice) in enumerate([("advance", 0), ("advance", 0), *flow.steps]):
         try:
-            broken = [*history.step(name, choice), *history.check()]
+            broken = list(history.step(name, choice))
+            if name in ("undo", "redo") and history.has_modified_commit():
+                break  # the files of two commits are mixed, and the laws compare with one
+            broken += history.check()
         except FlowError as error:
             broken = [(f"exception ({type(error).__name__})", error.message)]
 
@@ -104,6 +107,8 @@ class _History:
         self._withdrawn_commits: set[int] = set()
         self._stable = 0
         self._canary: tuple[Rollout, int] | None = None
+        self._canary_commits: set[int] = set()
+        """The commits that the running canary has had; they all have the same files."""
         self._scaled: set[str] = set()
         """The processors whose concurrency an operator has ever set."""
         self._chosen: dict[str, Any] = {}
@@ -246,6 +251,10 @@ class _History:
         checkout = self._store.journal.live_checkout(NETWORK)
         return _number(checkout) if checkout else -1
 
+    def has_modified_commit(self) -> bool:
+        checkout = self._store.journal.live_checkout(NETWORK)
+        return bool(checkout and checkout.is_dirty)
+
     def check(self) -> _Broken:
         if self._live_commit() < 0:
             return
@@ -278,13 +287,15 @@ class _History:
             self.ended_rollouts += 1
             self._chosen.clear()
             if self._store.rollouts.find(ended.id).state is RolloutState.PROMOTED:
-                self._stable_commits.add(commit)
+                self._stable_commits |= self._canary_commits
             else:
                 self._withdrawn_commits.add(commit)
             self._canary = None
+            self._canary_commits.clear()
 
         if active:
             self._canary = active, live
+            self._canary_commits.add(live)
         else:
             self._stable = live
             self._stable_commits.add(live)

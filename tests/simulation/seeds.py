@@ -129,6 +129,7 @@ TESTED = (
         (),
         (1550, 2471, 2939, 3127, 3512, 4403, 4972, 48045439),
     ),
+    Seeds("removed-gathers", SERIES["histories"], (), (9652007,)),
     Seeds("former-names", SERIES["histories"], (9484,), (755,)),
     Seeds("retried-keys", SERIES["histories"], (), (763, 200175)),
     Seeds(
@@ -153,7 +154,7 @@ TESTED = (
         "repaired-disturbed-workers",
         SERIES["disturbed-workers"],
         (433, 612, 1010, 1228, 2360, 2522, 3044),
-        (1624, 2638, 2652, 2957, 3122, 3415, 3956, 200065, 64198574),
+        (1624, 2638, 2652, 2957, 3122, 3415, 3956, 200065, 64198574, 9651737),
     ),
     Seeds("purged-keys", SERIES["combined-disturbed-workers"], (), (95412656,)),
     Seeds("cancelled-keys", SERIES["restarts"], (), (95412590, 95412614)),
@@ -161,11 +162,14 @@ TESTED = (
         "repaired-extensions",
         SERIES["extensions"],
         (136, 149),
-        (145, 193, 196, 16541013, 32017039, 88060780, 95412584),
+        (145, 193, 196, 16541013, 32017039, 88060780, 95412584, 9651752, 9652090),
     ),
-    Seeds("repaired-advice", SERIES["advice"], (), (32017035, 88060781)),
+    Seeds("repaired-advice", SERIES["advice"], (), (32017035, 88060781, 9651792)),
     Seeds(
-        "repaired-combined", SERIES["combined"], (), (25, 10958627, 10958633, 10958655, 16541000)
+        "repaired-combined",
+        SERIES["combined"],
+        (),
+        (25, 10958627, 10958633, 10958655, 16541000, 9651935),
     ),
     Seeds(
         "repaired-combined-workers",
