@@ -168,7 +168,8 @@ class Follower:
             for call in blocking
             for own in records.with_status(call.run_id, [CallStatus.FAILED])
         ]
-        ends = {(call.id, call.finished_at) for call in (*failed, *blocking, *ahead)}
+        unretried = failed_calls.not_retried(control, [*blocking, *ahead])
+        ends = {(call.id, call.finished_at) for call in (*failed, *unretried)}
         return {
             *ends,
             *((calls.status, calls.queue, calls.count, calls.call) for calls in state.waits),

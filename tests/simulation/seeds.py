@@ -164,7 +164,7 @@ TESTED = (
         (136, 149),
         (145, 193, 196, 16541013, 32017039, 88060780, 95412584, 9651752, 9652090),
     ),
-    Seeds("repaired-advice", SERIES["advice"], (), (32017035, 88060781, 9651792)),
+    Seeds("repaired-advice", SERIES["advice"], (), (32017035, 88060781, 9651792, 35604755)),
     Seeds(
         "repaired-combined",
         SERIES["combined"],
