@@ -50,6 +50,12 @@ class EnvironmentClaims:
     ) -> None:
         """Claim an environment that was just built."""
         key = Key(assignment.deployment.network, assignment.deployment.name)
+
+        # Between two updates, several releases can pass; their executors are known only now.
+        if (state := states.get(key)) and state.environment:
+            self._built.pop((str(key), state.environment.key), None)
+            self._follow(str(key), state)
+
         claims = self.claims.deployments.setdefault(str(key), DeploymentClaims())
         claims.processor = assignment.processor.id
         is_new = environment.key not in claims.environments

@@ -154,6 +154,19 @@ def test_the_previous_version_and_that_of_a_long_call_stay(settings: Settings, c
     assert present(cache) == [4, 5]
 
 
+def test_releases_between_two_checks_keep_only_the_last_two(
+    settings: Settings, cache: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    agent = Agent(settings)
+    with monkeypatch.context() as patch:
+        patch.setattr(agent, "check", lambda: None)
+        for generation in (1, 2, 3, 4):
+            agent.release(generation, 10 * generation)
+
+    agent.collect()
+    assert present(cache) == [3, 4]
+
+
 def test_claims_hold_for_other_agents_and_across_a_restart(settings: Settings, cache: Path) -> None:
     first = Agent(settings)
     first.release(1, 10)
