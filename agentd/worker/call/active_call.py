@@ -206,13 +206,14 @@ class ActiveCall(Struct):
         """Whether its call may be running elsewhere, or have ended.
 
         A sender that ends twice, by a purge and after its undo, repeats an absence without a flag.
+        A dead letter that is sent again reopens its call, also for a duplicate in the queue.
         A call that needs a query before its start for another reason counts, too.
         """
         message = self.message
         if self.redelivered or self.starts_once or (message.scheduled and self.needs_its_schedule):
             return True
-        is_repeat = message.again or message.keyed or message.content_type == ABSENT
-        return is_repeat and self.place is None
+        is_repeat = message.again or message.keyed or message.reason != ""
+        return (is_repeat or message.content_type == ABSENT) and self.place is None
 
     @property
     def may_follow_claim(self) -> bool:

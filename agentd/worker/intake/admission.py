@@ -118,9 +118,13 @@ def end_cancelled(call: ActiveCall, admission: Admission) -> Decision | None:
     return admission.fail(CANCELLED) if is_cancelled else None
 
 
-def look_up_cancelled_step(call: ActiveCall, admission: Admission) -> Decision | None:
-    """Keep the copy of a cancelled step from starting a handler while another worker runs it."""
-    is_copy = call.may_be_duplicate and call.place is None and call.has_successor_on_failure
+def look_up_cancelled_copy(call: ActiveCall, admission: Admission) -> Decision | None:
+    """Keep the copy of a cancelled call from ending it while another worker runs it.
+
+    That end would start the handler of a step, or free a key as if its call had never started.
+    """
+    has_consequences = call.message.keyed or call.has_successor_on_failure
+    is_copy = call.may_be_duplicate and call.place is None and has_consequences
     return Action.LOOK_UP if is_copy and end_cancelled(call, admission) else None
 
 
@@ -302,7 +306,7 @@ def count_start(call: ActiveCall, admission: Admission) -> Decision | None:
 
 ARRIVAL_RULES: list[Rule] = [
     refuse_cycle,
-    look_up_cancelled_step,
+    look_up_cancelled_copy,
     end_cancelled,
     refuse_endless_loop,
     pass_on_result,
@@ -566,7 +570,7 @@ class Admission:
             decisions.add(call, Action.SKIP)
         elif call.state is CallState.JOINING and (held := hold_for_partition(call, self)):
             decisions.add(call, held)
-        elif call.state is CallState.LOOKING_UP and look_up_cancelled_step(call, self):
+        elif call.state is CallState.LOOKING_UP and look_up_cancelled_copy(call, self):
             decisions.add(call, self.fail(CANCELLED))
         elif call.state is CallState.LOOKING_UP and (outcome := pass_on_result(call, self)):
             decisions.add(call, outcome)

@@ -117,6 +117,24 @@ def test_the_copy_of_a_cancelled_step_before_a_handler_ends_only_after_its_looku
     assert (ended, outcome.failure.type) == (call, "cancelled")
 
 
+def test_a_cancelled_call_with_a_key_ends_only_after_its_lookup(admission: Admission) -> None:
+    keyed, plain = new("c1", keyed=True), new("c2")
+    admission.cancellations.take([alone("c1"), alone("c2")])
+
+    decisions = admission.admit([keyed, plain], 0.0)
+    assert decisions.lookups == [keyed]
+    assert [call for call, _ in decisions.ended] == [plain]
+
+    [(ended, outcome)] = admission.admit([keyed], 0.0).ended
+    assert (ended, outcome.failure.type) == (keyed, "cancelled")
+
+
+def test_a_retried_dead_letter_is_looked_up(admission: Admission, executors: Executors) -> None:
+    letter = new("c1", reason="ValueError: no")
+    assert admission.admit([letter, new("c2")], 0.0) == Decisions(lookups=[letter])
+    assert executors.started == ["c2"]
+
+
 def test_calls_behind_a_redelivered_one_start_when_it_turns_out_to_have_ended(
     admission: Admission, executors: Executors
 ) -> None:
