@@ -169,7 +169,9 @@ class Follower:
             for own in records.with_status(call.run_id, [CallStatus.FAILED])
         ]
         unretried = failed_calls.not_retried(control, [*blocking, *ahead])
-        ends = {(call.id, call.finished_at) for call in (*failed, *unretried)}
+        replayed = earlier_replays.of_calls(control, unretried)
+        untreated = [call for call in unretried if call.id not in replayed]
+        ends = {(call.id, call.finished_at) for call in (*failed, *untreated)}
         return {
             *ends,
             *((calls.status, calls.queue, calls.count, calls.call) for calls in state.waits),

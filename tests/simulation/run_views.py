@@ -100,4 +100,5 @@ class RunViews:
             call = run_results.only_call(control, self._run, sockets.find(control, address))
         except (Refused, CallFailed):
             return None
-        return values.text(value_of(results.recorded_outcome(control, call).result, control))
+        answer = results.recorded_outcome(control, call)  # a round has the outcome of its loop
+        return None if answer.failure else values.text(value_of(answer.result, control))

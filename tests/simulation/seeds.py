@@ -154,22 +154,24 @@ TESTED = (
         "repaired-disturbed-workers",
         SERIES["disturbed-workers"],
         (433, 612, 1010, 1228, 2360, 2522, 3044),
-        (1624, 2638, 2652, 2957, 3122, 3415, 3956, 200065, 64198574, 9651737),
+        (1624, 2638, 2652, 2957, 3122, 3415, 3956, 200065, 64198574, 9651737, 16963130),
     ),
-    Seeds("purged-keys", SERIES["combined-disturbed-workers"], (), (95412656,)),
-    Seeds("cancelled-keys", SERIES["restarts"], (), (95412590, 95412614)),
+    Seeds("purged-keys", SERIES["combined-disturbed-workers"], (), (95412656, 16963296)),
+    Seeds("cancelled-keys", SERIES["restarts"], (), (95412590, 95412614, 16962989)),
     Seeds(
         "repaired-extensions",
         SERIES["extensions"],
         (136, 149),
         (145, 193, 196, 16541013, 32017039, 88060780, 95412584, 9651752, 9652090),
     ),
-    Seeds("repaired-advice", SERIES["advice"], (), (32017035, 88060781, 9651792, 35604755)),
+    Seeds(
+        "repaired-advice", SERIES["advice"], (), (32017035, 88060781, 9651792, 35604755, 16962992)
+    ),
     Seeds(
         "repaired-combined",
         SERIES["combined"],
         (),
-        (25, 10958627, 10958633, 10958655, 16541000, 9651935),
+        (25, 10958627, 10958633, 10958655, 16541000, 9651935, 16963175),
     ),
     Seeds(
         "repaired-combined-workers",

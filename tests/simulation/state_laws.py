@@ -88,7 +88,8 @@ class StateLaws:
         starts = [attempt.start for attempt in attempts if attempt.call == run]
         # The record changes only when the worker reports the call, a moment after its start.
         is_at_start = bool(starts) and abs(min(starts) - claim.at) < self._trial.slack
-        return is_repeated and has_purge and is_at_start
+        has_rate = "rate" in self._flow.nodes[self._trial.sends_by_run()[run].target].keys
+        return is_repeated and has_purge and (is_at_start or has_rate)
 
     def early_ends(self, observed: Observed) -> list[Violation]:
         """Check the claims so far, and forget them: the user may now retry."""

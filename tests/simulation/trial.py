@@ -289,10 +289,15 @@ class Trial:
     def refuse_later_expiries(self, observed: Observed) -> None:
         """Raise `Unspecified` if messages have expired after the retry, behind a dead worker or a rate."""
         had_outage = self.flow.cluster and len(self.outages) > self._outages_before_repair
+        # A worker takes no messages while its outputs wait for room in such a queue.
+        has_slow_queue = self.flow.cluster and any(
+            "rate" in node.keys and "max_length" in node.keys.get("queue", {})
+            for node in self.flow.nodes.values()
+        )
         for socket, kind in observed.failures:
             keys = self.flow.nodes[socket].keys
             has_rate = "rate" in keys or "rate" in keys.get("limit", {})
-            if kind == "expired" and (had_outage or has_rate):
+            if kind == "expired" and (had_outage or has_rate or has_slow_queue):
                 raise Unspecified("a crash or a rate has let a message expire after the retry")
 
     def repair_and_retry(self) -> None:
