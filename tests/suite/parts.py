@@ -107,8 +107,11 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
     # Each process starts servers when it first needs them, so the quick tests need them in only one.
     with_servers = {item for item in items if requested == {QUICK} and _uses_servers(item)}
+    groups = dict.fromkeys(with_servers, "servers")
+    # Private podmans share the default bridge and its firewall rules, but have no common lock.
+    groups |= {item: "containers" for item in items if parts[item] == "containers"}
     for item in items:
-        item.add_marker(pytest.mark.xdist_group("servers" if item in with_servers else _file(item)))
+        item.add_marker(pytest.mark.xdist_group(groups.get(item) or _file(item)))
         if limit := _TIME_LIMITS.get(parts[item]):
             item.add_marker(pytest.mark.timeout(limit))
 
