@@ -98,7 +98,7 @@ def test_the_servers_offer_only_tls_and_log_no_password(site: Site, first_secret
     assert dict(line.split(maxsplit=1) for line in users) == {
         "flowctl": "[administrator]",
         "flowctl-h2-agent": "[flowctl]",
-        "flowctl-h2-scheduler": "[flowctl, monitoring]",
+        "flowctl-h2-scheduler": "[flowctl, management, monitoring]",
     }
     secrets = json.loads(first_secrets)
     plain = f"host=h1 user=flowctl password={secrets['state_password']} sslmode=disable"
