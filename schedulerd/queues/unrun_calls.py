@@ -275,7 +275,7 @@ class _Watched:
 
 
 @dataclass(slots=True)
-class _Found:
+class _ReadMessages:
     """The messages that one read of a queue has found."""
 
     ids: list[CallId] = field(default_factory=list)
@@ -324,17 +324,17 @@ class _QueueReader:
     def _read(self, name: QueueName, watched: _Watched) -> None:
         """End the calls of the messages in a queue, and set the time of its next read."""
         began = self._control.clock.monotonic()
-        found = _Found()
+        read = _ReadMessages()
         end_calls = unrun_calls.end_expired if is_dead(name) else unrun_calls.end_orphaned
-        end_calls(self._control, name, self._pages(name, watched.read_ids, found))
+        end_calls(self._control, name, self._pages(name, watched.read_ids, read))
 
         if is_dead(name):
-            self._delete_finished(name, found.expired)
+            self._delete_finished(name, read.expired)
 
         now = self._control.clock.monotonic()
-        watched.read_ids = set(found.ids)
+        watched.read_ids = set(read.ids)
         watched.rests_until = now + _REST_FACTOR * (now - began)
-        if len(found.ids) < watched.length:  # RabbitMQ hides the messages that a command is reading
+        if len(read.ids) < watched.length:  # RabbitMQ hides the messages that a command is reading
             watched.read_at = now + COMMAND_PAUSE
         else:
             watched.read_at = now + REREAD_AFTER
@@ -349,8 +349,10 @@ class _QueueReader:
         for call_id in duplicates[:_DELETED_AT_ONCE]:
             self._control.broker.remove(dead, call_id)
 
-    def _pages(self, name: QueueName, earlier: set[str], found: _Found) -> Iterator[list[Message]]:
-        """Yield the messages of a queue whose calls may have to end; add all to `found`.
+    def _pages(
+        self, name: QueueName, earlier: set[str], read: _ReadMessages
+    ) -> Iterator[list[Message]]:
+        """Yield the messages of a queue whose calls may have to end; add all to `read`.
 
         A message that an `earlier` read has found is skipped unless its call was queued again or
         has lost its worker: its record may have expired or been deleted since.
@@ -358,10 +360,10 @@ class _QueueReader:
         if earlier:
             earlier = earlier - self._control.store.traffic.owners.interrupted().keys()
         for page in queues.browse(self._control, name):
-            found.ids += [message.id for message in page]
+            read.ids += [message.id for message in page]
             for message in page:
                 if message.reason == "expired":
-                    found.expired.setdefault(message.id, message.sent_at)
+                    read.expired.setdefault(message.id, message.sent_at)
 
             known = [message.id for message in page if message.id in earlier]
             skipped = set(known) - self._control.store.traffic.retries.find_requeued(known)
