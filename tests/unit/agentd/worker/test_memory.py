@@ -25,6 +25,9 @@ def rows(order):
     size <<= 20
     if what == "takes":
         held = bytearray(size)
+    elif what == "holds":  # until it is killed: a short peak can fall between two measurements
+        held = bytearray(size)
+        time.sleep(60)
     elif what == "keeps":
         kept.append(bytearray(size))
     elif what == "child":
@@ -82,7 +85,7 @@ def stand(tmp_path: Path) -> Iterator[Stand]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("what", ["takes", "child"])
+@pytest.mark.parametrize("what", ["holds", "child"])
 def test_a_call_that_uses_too_much_fails_and_names_the_limit(stand: Stand, what: str) -> None:
     (before,) = stand.crew.pool
     failure = stand.run(what, 3000).failure
@@ -106,7 +109,10 @@ def test_unused_allocations_do_not_count_towards_the_limit(
 @pytest.mark.slow
 def test_memory_left_by_earlier_calls_does_not_fail_a_later_call(stand: Stand) -> None:
     assert stand.run("keeps", 190).failure is None
-    outcome = stand.run("takes", 100)
+    stand.crew.maintain(0.0)  # measures what the call has left
+
+    outcome = stand.run("holds", 100)
+
     assert outcome.failure is not None
     assert outcome.failure.type == "memory"
     assert "earlier calls had left" in outcome.failure.message
