@@ -148,7 +148,14 @@ def test_each_run_has_new_seeds_and_ends_on_time_although_a_flow_hangs():
 
 @pytest.mark.slow
 def test_ctrl_c_gives_the_summary_whose_command_repeats_a_failure():
-    changes = "report.simulate = lambda flow: fail(flow) if flow.seed == 51 else Outcome(flow)"
+    # The order of the kinds depends on their times, so the failure is in one given kind.
+    changes = """
+def run_flow(kind, seed):
+    flow = __main__.DRAWS[kind](seed)
+    yield fail(flow) if (kind, seed) == ("histories", 51) else Outcome(flow)
+__main__._run_flow = run_flow
+report.simulate = fail
+"""
     code, output = interrupt_after("planted law", changes, "--minutes", "5", "--seed", "50")
     assert code == 1
     assert re.search(r"^histories, \d+ s: [1-9]\d* flows, [1-9]\d* passed", output, re.MULTILINE)
@@ -159,7 +166,7 @@ def test_ctrl_c_gives_the_summary_whose_command_repeats_a_failure():
     code, output = run(changes, *arguments)
 
     assert code == 1
-    assert " 51: 1 flows, 0 passed" in output
+    assert "histories 51: 1 flows, 0 passed" in output
     assert "planted law: its detail\nnetwork: " in output
 
 
