@@ -83,13 +83,16 @@ class StateLaws:
 
     def _runs_despite_purge(self, run: str, claim: _Claim, attempts: list[Attempt]) -> bool:
         """Return whether a purge took one message of a repeated key, while a worker had the other."""
-        is_repeated = self._trial.sends_by_run()[run].form == "twice"
+        send = self._trial.sends_by_run()[run]
         has_purge = any(name == "purge" for _, name in self._flow.disturbances)
         starts = [attempt.start for attempt in attempts if attempt.call == run]
+        if send.form != "twice" or not has_purge or not starts:
+            return False
+
         # The record changes only when the worker reports the call, a moment after its start.
-        is_at_start = bool(starts) and abs(min(starts) - claim.at) < self._trial.slack
-        has_rate = "rate" in self._flow.nodes[self._trial.sends_by_run()[run].target].keys
-        return is_repeated and has_purge and (is_at_start or has_rate)
+        lead = min(starts) - claim.at
+        waits_for_rate = lead > 0 and "rate" in self._flow.nodes[send.target].keys
+        return abs(lead) < self._trial.slack or waits_for_rate
 
     def early_ends(self, observed: Observed) -> list[Violation]:
         """Check the claims so far, and forget them: the user may now retry."""
