@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from flowctl.errors import NotFound
 from flowctl.features.monitoring.services import checks
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
 from flowctl.model.calls.runs import RunState, RunStatus
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
@@ -145,15 +146,12 @@ class Follower:
 
     def _troubles(self, run: str) -> set[object]:
         """Return what keeps a run from its end, or else its failures for which nothing was done yet."""
-        control = self._control
         state = self._state(run)
-        records = control.store.traffic.calls
+        records = self._control.store.traffic.calls
         failed = [
             call for call in records.with_status(run, [CallStatus.FAILED]) if not call.is_caught
         ]
-        failed = failed_calls.not_retried(control, failed) if state.failed else []
-        replayed = earlier_replays.of_calls(control, failed)
-        failed = [call for call in failed if call.id not in replayed]
+        failed = self._untreated(failed) if state.failed else []
         if state.has_ended:
             return {(call.id, call.finished_at) for call in failed}
         # A held call may wait for any failed composition of another run.
@@ -168,15 +166,19 @@ class Follower:
             for call in blocking
             for own in records.with_status(call.run_id, [CallStatus.FAILED])
         ]
-        unretried = failed_calls.not_retried(control, [*blocking, *ahead])
-        replayed = earlier_replays.of_calls(control, unretried)
-        untreated = [call for call in unretried if call.id not in replayed]
+        untreated = self._untreated([*blocking, *ahead])
         ends = {(call.id, call.finished_at) for call in (*failed, *untreated)}
         return {
             *ends,
             *((calls.status, calls.queue, calls.count, calls.call) for calls in state.waits),
             "open",
         }
+
+    def _untreated(self, calls: list[Call]) -> list[Call]:
+        """Return the calls that were neither retried nor replayed."""
+        unretried = failed_calls.not_retried(self._control, calls)
+        replayed = earlier_replays.of_calls(self._control, unretried)
+        return [call for call in unretried if call.id not in replayed]
 
     def _advice(self, state: RunState, verb: str) -> list[Advice]:
         """Return what each place that the user may look at advises."""
