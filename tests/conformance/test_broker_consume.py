@@ -146,10 +146,11 @@ def test_no_callback_comes_after_closing(broker: Broker, queue: str) -> None:
     with consume_into_inbox(broker, queue, prefetch=1, ack=True) as inbox:
         inbox.wait(10)
     seen = len(inbox.all)
+    publish(broker, queue, 1, start=100)  # the first consumer may have received all others
     with consume_into_inbox(broker, queue, ack=True) as other:
-        other.wait_body("99")
+        other.wait_body("100")
     assert len(inbox.all) == seen
-    assert set(inbox.bodies()) | set(other.bodies()) == {str(n) for n in range(100)}
+    assert set(inbox.bodies()) | set(other.bodies()) == {str(n) for n in range(101)}
 
 
 def test_two_consumers_share_and_get_nothing_twice(

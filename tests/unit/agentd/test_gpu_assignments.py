@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from agentd.execution.launch import is_marked
 from agentd.host.gpu_assignments import (
     AssignedGpus,
     Gpu,
@@ -20,6 +21,7 @@ from agentd.host.gpu_assignments import (
     release_others,
     release_worker,
 )
+from tests.support.inbox import until
 
 GPUS = tuple(Gpu(id=f"GPU-{index}", visible=str(index)) for index in range(4))
 
@@ -98,6 +100,7 @@ def test_renamed_agent_releases_gpus_of_killed_workers(tmp_path: Path) -> None:
         ["sleep", "1000"], env={"PATH": os.environ["PATH"], "FLOWCTL_EXECUTOR": "w1-x"}
     )
     try:
+        until(lambda: is_marked(living.pid, "w1-"), "it shows its environment")
         assert assign(old, 1, "w1-")
         assert assign(old, 1, "no-such-worker")
         release_others(new, set())

@@ -56,7 +56,8 @@ def test_cancellations_are_confirmed_when_the_last_cancelled_call_is_released() 
 def test_a_cancelled_call_behind_a_running_one_never_starts(stand: Stand) -> None:
     calls = [item(route(), call_id=f"c{n}", body=json.dumps(n).encode()) for n in range(4)]
     stand.give(calls)
-    stand.turn_until(lambda: (stand.folder / "journal").exists())
+    journal = stand.folder / "journal"
+    stand.turn_until(lambda: journal.exists() and journal.read_text())
     stand.crew.cancel(lambda message: message.id == "c2")
     assert stand.returned == calls[1:]
     assert stand.ended == []
@@ -66,7 +67,7 @@ def test_a_cancelled_call_behind_a_running_one_never_starts(stand: Stand) -> Non
     assert ended is calls[0]
     assert outcome.failure is not None
     assert outcome.failure.type == "cancelled"
-    assert (stand.folder / "journal").read_text() == "0\n"
+    assert journal.read_text() == "0\n"
 
 
 def test_a_step_in_a_running_batch_delays_the_confirmation_until_it_is_recorded() -> None:

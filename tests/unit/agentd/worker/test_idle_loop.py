@@ -39,6 +39,7 @@ async def disturb(_):
         await asyncio.sleep(0.001)
         asyncio.get_running_loop().stop()
         await asyncio.sleep(0.001)
+        open("left", "w").close()
         sys.exit(3)
     kept.append(asyncio.create_task(leave()))
 
@@ -94,6 +95,7 @@ def server() -> Iterator[socket.socket]:
 
 def test_background_task_answers_while_no_call_runs(stand: Stand, server: socket.socket) -> None:
     stand.call("disturb")
+    stand.turn_until((stand.folder / "left").exists)
     stand.call("echo", server.getsockname()[1])
     with server.accept()[0] as peer:
         peer.settimeout(30)

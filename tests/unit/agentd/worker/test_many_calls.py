@@ -214,9 +214,8 @@ def test_executor_with_a_stuck_call_is_replaced_while_the_others_continue(
 
 UNINTERRUPTIBLE = """
 def work(name):
-    mark(name)
     while True:
-        try: return wait_for(name + '.end')
+        try: mark(name); return wait_for(name + '.end')
         except BaseException: pass
 """
 CALLERS = {

@@ -112,6 +112,7 @@ def test_handlers_get_only_what_they_await(loop: IOLoop) -> None:
         assert came.wait(TIMEOUT)
         assert got == [(here.fileno(), loop.READ, b"1")]
         assert loop.descriptors == {here.fileno()}
+        idle(loop)
         loop.call(lambda: loop.remove_handler(here.fileno()))
         assert loop.descriptors == set()
 
