@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
@@ -199,6 +200,21 @@ def test_silent_servers_do_not_get_the_whole_timeout_each() -> None:
         url = f"postgresql://127.0.0.1:{first},127.0.0.1:{second}/flowctl"
         with closing(open_store(url)) as store:
             assert store._database.driver._with_silent_last() == {"connect_timeout": "2"}
+
+
+@pytest.mark.parametrize(
+    ("error", "is_silent"),
+    [(errno.EHOSTUNREACH, True), (errno.ENETUNREACH, True), (errno.ECONNREFUSED, False)],
+)
+def test_a_host_without_a_route_is_silent(
+    monkeypatch: pytest.MonkeyPatch, error: int, is_silent: bool
+) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        server = listener.getsockname()
+        # Loopback always has a route.
+        monkeypatch.setattr(socket.socket, "getsockopt", lambda *_: error)
+
+        assert find_silent([server]) == ({server} if is_silent else set())
 
 
 @pytest.mark.slow("servers")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import selectors
 import socket
 from collections.abc import Collection
@@ -13,11 +14,15 @@ TIMEOUT = 0.3
 """Seconds; a host that is only slower is still tried, after the others."""
 FIRST_ANSWER = 2.0
 """Seconds to wait while no host has answered: the network may be slow."""
+_UNREACHABLE = (errno.EHOSTUNREACH, errno.ENETUNREACH)
+"""The network reports these in place of a host that is off, often only after some seconds."""
 
 
 def find_silent(servers: Collection[tuple[str, int]]) -> set[tuple[str, int]]:
     """Return the hosts and ports that neither accept nor refuse a connection quickly."""
     clock = SystemClock()
+    probes: dict[tuple[str, int], socket.socket] = {}
+
     with selectors.DefaultSelector() as pending, ExitStack() as connections:
         for server in servers:
             with suppress(OSError, UnicodeError):  # libpq reports the cause without a delay
@@ -28,11 +33,18 @@ def find_silent(servers: Collection[tuple[str, int]]) -> set[tuple[str, int]]:
                 connection.setblocking(False)
                 connection.connect_ex(address)
                 pending.register(connection, selectors.EVENT_WRITE, server)
+                probes[server] = connection
 
-        if len(servers) > 1 and len(pending.get_map()) == len(servers):
-            pending.select(FIRST_ANSWER)
-        deadline = clock.monotonic() + TIMEOUT
+        silent = set(probes)
+        timeout = FIRST_ANSWER if len(silent) == len(servers) > 1 else TIMEOUT
+        deadline = clock.monotonic() + timeout
+
         while pending.get_map() and (ready := pending.select(deadline - clock.monotonic())):
             for key, _ in ready:
                 pending.unregister(key.fileobj)
-        return {key.data for key in pending.get_map().values()}
+                error = probes[key.data].getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
+                if error not in _UNREACHABLE:
+                    silent.discard(key.data)
+                    deadline = min(deadline, clock.monotonic() + TIMEOUT)
+
+        return silent
