@@ -32,8 +32,9 @@ processors:
             code = "import time\\nheld = b'x' * (80 << 20)\\nwhile time.process_time() < 1: pass"
             subprocess.run([sys.executable, "-c", code], check=True)
         def hang(value):
-            held = b"x" * (60 << 20)
-            burn(0.5)
+            start = time.thread_time()
+            held = b"x" * (60 << 20)  # new pages cost much CPU time on a virtual machine
+            burn(0.5 - (time.thread_time() - start))
             time.sleep(600)
         async def compute(value): await asyncio.to_thread(burn, 1)
         async def wait(value): await asyncio.sleep(3)
@@ -61,6 +62,8 @@ processors:
 def cluster(request: pytest.FixtureRequest) -> Cluster:
     made = start_cluster(request, request.param, slots=8)
     made.flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
+    with made.control() as control:  # what workers report before the first sample is not counted
+        until(control.store.call_totals.mark, "the leader takes samples")
     return made
 
 
