@@ -195,7 +195,7 @@ def racers(figures: Figures, columns: Sequence[tuple[str, str]]) -> str:
 
 def guarantees(figures: Figures) -> str:
     """What each of the systems promises."""
-    shown = [*comparison.SYSTEMS, *comparison.FURTHER_SYSTEMS]
+    shown = dict.fromkeys([*comparison.SYSTEMS, *comparison.FURTHER_SYSTEMS])
     measured = {name.split("/")[1] for name in figures.values}
     rows = [[who, GUARANTEES[who]] for who in shown if who in measured and who != EMBEDDED]
     return markdown_table(rows, ["system", "guarantees"])
