@@ -23,8 +23,9 @@ from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.cancellation_keys import Recipient
 from flowctl.model.calls.canvas import Parallel, Pipeline, Step
+from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.joining import Arrival, Slot, collected
-from flowctl.model.calls.messages import Gather, Message, Outgoing, SendOptions
+from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing, SendOptions
 from flowctl.model.calls.tickets import ABSENT, Tickets
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId, new_id
@@ -445,6 +446,26 @@ def test_expired_duplicates_of_finished_calls_are_deleted(
     assert [letter.id for letter in queues.peek(control, f"{WORK}.dead")] == ["c2", "c4"]
     assert end_of(control, "c1") == ("finished", "")
     assert end_of(control, "c2") == ("failed", "expired")
+
+
+def test_expired_duplicates_of_calls_with_compositions_are_deleted(control: Control) -> None:
+    set_up(control, network(ttl=3600))
+    failures = {
+        "waiting": None,
+        "failed step": Failure(type="ValueError", message="", step="s1"),
+        "deadline": Failure(type="deadline", message=""),
+        "failed stream": Failure(type="ValueError", message=""),
+    }
+    for call_id, failure in failures.items():
+        status = CallStatus.FAILED if failure else CallStatus.WAITING
+        call = stores.call(call_id, status=status, failure=failure, outputs=1)
+        control.store.traffic.recorder.commit([Finished(call=call)])
+        expire(control, WORK, stores.message(call_id, sent_at=stores.NOON))
+
+    scheduler(control).run()
+
+    assert [letter.id for letter in queues.peek(control, f"{WORK}.dead")] == ["failed stream"]
+    assert end_of(control, "waiting") == ("waiting", "")
 
 
 def test_undo_of_a_purge_returns_no_call_that_a_copy_has_finished(control: Control) -> None:

@@ -10,7 +10,7 @@ from typing import Annotated
 from msgspec import Struct
 
 from flowctl.model.addresses import SocketName, has_socket
-from flowctl.model.calls.messages import OMITTED, REJECTED, REMOVED, RESULT_PLUG, Failure
+from flowctl.model.calls.messages import DEADLINE, OMITTED, REJECTED, REMOVED, RESULT_PLUG, Failure
 from flowctl.model.calls.pointers import is_in_caught_part, read_pointer
 from flowctl.model.calls.timing import WorkerTimes
 from flowctl.model.calls.values import Value
@@ -114,6 +114,13 @@ class Call(Struct, frozen=True):
         """Whether it has failed only because a step of its composition has."""
         has_failed = self.status is CallStatus.FAILED
         return has_failed and self.failure is not None and self.failure.is_of_step
+
+    @property
+    def has_returned(self) -> bool:
+        """Whether its function has returned a result, or a composition that is not cancelled."""
+        is_overdue = self.failure is not None and self.failure.type == DEADLINE
+        depends_on_steps = self.status is CallStatus.WAITING or self.fails_with_step or is_overdue
+        return self.status is CallStatus.FINISHED or (bool(self.outputs) and depends_on_steps)
 
     @property
     def failed_step(self) -> str:

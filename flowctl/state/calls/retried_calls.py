@@ -127,6 +127,12 @@ class RetriedCalls(Repository):
         query = "SELECT id FROM call WHERE id = {0} AND status || '' = 'finished'"
         return {id_ for (id_,) in look_up(self.database, query, [(id_,) for id_ in ids])}
 
+    @reading
+    def find_started(self, ids: Sequence[str]) -> set[str]:
+        """Return those of these calls whose start is recorded."""
+        query = "SELECT id FROM call WHERE id = {0} AND started_at IS NOT NULL"
+        return {id_ for (id_,) in look_up(self.database, query, [(id_,) for id_ in ids])}
+
     def find_retries(self, calls: Sequence[Call]) -> dict[CallId, set[CallId]]:
         """Return the new calls with which these were retried in their runs."""
         return Settlements(self.database).retries([call.id for call in calls])
