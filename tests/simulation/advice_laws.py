@@ -117,6 +117,7 @@ class Follower:
             if not (before := self._troubles(run)):
                 return None
             state = self._state(run)
+            failed = self._failed_ids(run)
             gives_up = step >= _MOST_RETRIES
             given = self._random.choice(self._advice(state, "rm" if gives_up else "retry"))
             if not given.text:  # the user's own attempt has succeeded
@@ -133,7 +134,8 @@ class Follower:
                     return Violation(f"advice of {given.source} is refused", f"{detail}\n{output}")
                 self.followed += 1
                 self._runtime.come_to_rest([self._trial])
-            if before <= self._troubles(run):
+            # A replayed failure is no trouble, but to give it up still brings the end nearer.
+            if before <= self._troubles(run) and failed <= self._failed_ids(run):
                 return Violation(f"advice of {given.source} does not help", detail)
         return Violation("advice does not lead to an end", run)
 
@@ -143,6 +145,10 @@ class Follower:
         except NotFound:
             state = run_states.before_first_record(self._control, CallId(run))
             return state if state.count(RunStatus.HELD) else RunState(id=RunId(run))
+
+    def _failed_ids(self, run: str) -> set[CallId]:
+        records = self._control.store.traffic.calls
+        return {call.id for call in records.with_status(run, [CallStatus.FAILED])}
 
     def _troubles(self, run: str) -> set[object]:
         """Return what keeps a run from its end, or else its failures for which nothing was done yet."""

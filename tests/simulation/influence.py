@@ -61,12 +61,16 @@ def with_other_inputs(flow: Flow, affected: set[str]) -> set[str]:
 
 def unrepairable(flow: Flow) -> set[str]:
     """Return the steps whose failure may be omitted or kept, or be beside a rejection, so that no retry runs them."""
+    tolerant = (node.name for node in flow.nodes.values() if _is_tolerant(node))
+    return beside_rejections(flow).union(*(steps_of(flow, name) for name in tolerant))
+
+
+def beside_rejections(flow: Flow) -> set[str]:
+    """Return the steps of the compositions in which a person rejects or cancels an approval."""
     found = set()
-    for node in flow.nodes.values():
-        steps = steps_of(flow, node.name)
-        if _is_tolerant(node) or any(
-            {"reject", "cancel"} & set(flow.nodes[s].table) for s in steps
-        ):
+    for name in flow.nodes:
+        steps = steps_of(flow, name)
+        if any({"reject", "cancel"} & set(flow.nodes[step].table) for step in steps):
             found |= steps
     return found
 

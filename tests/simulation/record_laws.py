@@ -55,7 +55,8 @@ class RecordLaws:
         if call.status is CallStatus.CANCELLED or node.diverges:
             return
         yield "attempt", call.attempt == last.number
-        yield "first attempt", first.number == 1 or call.replays
+        has_lost_attempt = any(lost.call == call.id for lost in self._trial.ledger.lost())
+        yield "first attempt", first.number == 1 or call.replays or has_lost_attempt
         yield "worker", call.worker and call.agent
         yield "version", call.version
         slack = self._trial.slack

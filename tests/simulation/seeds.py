@@ -122,7 +122,12 @@ TESTED = (
     Seeds("cyclic-steps", SERIES["workers"], (30,)),
     Seeds("repaired-flows", SERIES["flows"], (358, 611, 5027), (3073, 19669, 16541038)),
     Seeds("repaired-histories", _repaired_history, (23, 1006, 1007)),
-    Seeds("undone-removals", SERIES["histories"], (4066,), (2678, 3543, 3661, 4312, 4864, 7562)),
+    Seeds(
+        "undone-removals",
+        SERIES["histories"],
+        (4066,),
+        (2678, 3543, 3661, 4312, 4864, 7562, 82957795),
+    ),
     Seeds(
         "lost-starts",
         SERIES["single-starts"],
@@ -154,7 +159,7 @@ TESTED = (
         "repaired-disturbed-workers",
         SERIES["disturbed-workers"],
         (433, 612, 1010, 1228, 2360, 2522, 3044),
-        (1624, 2638, 2652, 2957, 3122, 3415, 3956, 200065, 64198574, 9651737, 16963130),
+        (1624, 2638, 2652, 2957, 3122, 3415, 3956, 200065, 64198574, 9651737, 16963130, 82957766),
     ),
     Seeds("purged-keys", SERIES["combined-disturbed-workers"], (), (95412656, 16963296)),
     Seeds("cancelled-keys", SERIES["restarts"], (), (95412590, 95412614, 16962989)),
@@ -165,7 +170,10 @@ TESTED = (
         (145, 193, 196, 16541013, 32017039, 88060780, 95412584, 9651752, 9652090),
     ),
     Seeds(
-        "repaired-advice", SERIES["advice"], (), (32017035, 88060781, 9651792, 35604755, 16962992)
+        "repaired-advice",
+        SERIES["advice"],
+        (),
+        (32017035, 88060781, 9651792, 35604755, 16962992, 82957646),
     ),
     Seeds(
         "repaired-combined",
@@ -177,7 +185,7 @@ TESTED = (
         "repaired-combined-workers",
         SERIES["combined-workers"],
         (),
-        (10958624, 16541042, 64198573, 95412608, 95412697),
+        (10958624, 16541042, 64198573, 95412608, 95412697, 82957661, 82957955),
     ),
     Seeds("rare-flows", draw_plugs, (8471, 10092, 12909, 17709, 19319)),
     Seeds("rare-histories", _rare_history, (480, 577, 646, 1470, 1718, 2604, 2991)),

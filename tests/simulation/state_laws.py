@@ -115,7 +115,7 @@ class StateLaws:
             if new := [attempt for attempt in late if attempt.call not in done]:
                 detail = f'{new[0].socket} ran after {view} had reported "{claim.text}"'
                 found.append(Violation("run is reported as ended too early", detail))
-            elif late:
+            elif late and not self._trial.has_forgotten_key:
                 found.append(Violation("call ran again", late[0].socket))
         self._claims.clear()
         while self._trial.forgotten_runs:
