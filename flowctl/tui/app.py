@@ -33,7 +33,7 @@ from flowctl.tui.core.view_history import ViewLocation
 from flowctl.tui.main_screen import MainScreen
 from flowctl.tui.registry import registry
 from flowctl.tui.views.all_views import VIEW_TABS
-from flowctl.tui.widgets.textual_internals import filter_controls, use_keyboard
+from flowctl.tui.widgets.textual_internals import adapt_driver, filter_controls
 from flowctl.tui.widgets.themes import THEMES, choose, is_plain
 
 CONNECT_TIMEOUT = 2.0
@@ -97,7 +97,7 @@ class Cockpit(App[None], inherit_bindings=False):
         theme = choose(options.theme or settings.theme, environ)
 
         super().__init__(ansi_color=True)
-        use_keyboard(self.driver_class)
+        adapt_driver(self.driver_class)
         filter_controls(self)
 
         self.settings, self.options, self.environ = settings, options, environ

@@ -2,12 +2,13 @@
 
 import shlex
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 import psutil
 
 from tests.acceptance.terminal import Tmux
-from tests.support.cluster import until
+from tests.support.cluster import has_ended, until
 
 QUESTION = "y: yes   Enter, Esc, n: no"
 
@@ -86,3 +87,29 @@ def test_the_tour_repairs_the_shop_and_the_demo_removes_itself(tmp_path: Path) -
     assert processes_in(temporary) == []
     assert list(temporary.iterdir()) == []
     assert not (home / "data").exists()
+
+
+def test_the_demo_ends_and_removes_itself_when_its_terminal_closes(tmp_path: Path) -> None:
+    temporary = tmp_path / "t"
+    temporary.mkdir()
+    demo = shlex.join([f"TMPDIR={temporary}", sys.executable, "-m", "flowctl", "demo"])
+    variables = {"FLOWCTL_HOME": str(tmp_path / "home")}
+    terminal = Tmux(tmp_path, f"{demo}; cat", variables, editor="false", size=(120, 40))
+    try:
+        terminal.until("Take a tour")
+        (cockpit,) = (
+            process
+            for process in psutil.process_iter(["environ", "cmdline"])
+            if (process.info["environ"] or {}).get("TMPDIR") == str(temporary)
+            and process.info["cmdline"][-1:] == ["demo"]
+        )
+    finally:
+        terminal.close()
+
+    try:
+        until(lambda: has_ended(cockpit), "the end of the demo")
+    finally:
+        with suppress(psutil.NoSuchProcess):
+            cockpit.kill()
+    assert processes_in(temporary) == []
+    assert list(temporary.iterdir()) == []

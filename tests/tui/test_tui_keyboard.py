@@ -8,7 +8,7 @@ from textual.drivers.headless_driver import HeadlessDriver
 from textual.drivers.linux_driver import LinuxDriver
 
 from flowctl.tui.main_screen import name_of
-from flowctl.tui.widgets.textual_internals import Keyboard, use_keyboard
+from flowctl.tui.widgets.textual_internals import Keyboard, adapt_driver
 
 
 def parse_keys(*pieces: str) -> list[str]:
@@ -49,7 +49,7 @@ def test_single_key_sequence_is_not_split(sequence: str, key: str) -> None:
 def test_terminal_driver_uses_the_key_parser(monkeypatch: pytest.MonkeyPatch) -> None:
     module = sys.modules[LinuxDriver.__module__]
     monkeypatch.setattr(module, "XTermParser", object)
-    use_keyboard(HeadlessDriver)
+    adapt_driver(HeadlessDriver)
     assert vars(module)["XTermParser"] is object
-    use_keyboard(LinuxDriver)
+    adapt_driver(LinuxDriver)
     assert vars(module)["XTermParser"] is Keyboard

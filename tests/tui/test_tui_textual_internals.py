@@ -13,6 +13,7 @@ from textual._compositor import ChopsUpdate, Compositor
 from textual._styles_cache import StylesCache
 from textual._xterm_parser import XTermParser
 from textual.app import App
+from textual.drivers._writer_thread import WriterThread
 from textual.drivers.linux_driver import LinuxDriver
 from textual.screen import Screen
 from textual_serve.app_service import AppService
@@ -46,6 +47,10 @@ def test_method_has_its_parameters(owner: type, method: str, parameters: str) ->
     [
         (Screen.__init__, "self._compositor = Compositor()"),
         (Compositor.render_update, "self.render_partial_update()"),
+        (LinuxDriver.start_application_mode, "WriterThread(self._file)"),
+        (LinuxDriver.run_input_thread, "self.exit_event.is_set()"),
+        (WriterThread.stop, "self._queue.put(None)"),
+        (WriterThread.run, "self._file.write"),
         (App.get_line_filters, "self._filters"),
         (App._display, ".render_segments("),
         (XTermParser.parse, "self._sequence_to_key_events"),

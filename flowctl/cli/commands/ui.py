@@ -285,8 +285,14 @@ def _check_theme(theme: str) -> None:
 
 def _clean_up_at_signals() -> None:
     """Let a closed terminal and SIGTERM clean up as Ctrl-C does."""
+
+    def interrupt(*_: object) -> None:
+        # The shell and the kernel both report a closed terminal; a repeat would stop the clean-up.
+        signal.signal(terminal.CLOSE_SIGNAL, lambda *_: None)
+        raise KeyboardInterrupt
+
     for number in (terminal.CLOSE_SIGNAL, signal.SIGTERM):
-        signal.signal(number, signal.default_int_handler)
+        signal.signal(number, interrupt)
 
 
 def _remote_token(control: Control) -> Token | None:
@@ -335,6 +341,7 @@ def _open(session: Session, options: dict[str, Any], *, mouse: bool, **replaced:
         gc.disable()
         from flowctl.tui.app import Cockpit, CockpitOptions
         from flowctl.tui.commands.commands import NEED_TERMINAL
+        from flowctl.tui.widgets.textual_internals import stop_input
 
         gc.freeze()
         gc.enable()
@@ -342,7 +349,10 @@ def _open(session: Session, options: dict[str, Any], *, mouse: bool, **replaced:
         cockpit = Cockpit(session.settings, CockpitOptions(**options, shell=shell), **replaced)
     # Threads that lay out thousands of rows yield the interpreter to the screen this often.
     sys.setswitchinterval(0.0005)
-    cockpit.run(mouse=mouse)
+    try:
+        cockpit.run(mouse=mouse)
+    finally:
+        stop_input(cockpit)
 
 
 @contextmanager

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Any
 
 from rich.cells import set_cell_size
@@ -21,6 +22,7 @@ from textual._xterm_parser import XTermParser
 from textual.app import App
 from textual.color import Color
 from textual.driver import Driver
+from textual.drivers._writer_thread import WriterThread
 from textual.filter import LineFilter
 from textual.screen import Screen
 from textual.timer import Timer
@@ -131,11 +133,40 @@ class Keyboard(XTermParser):
         yield from super()._sequence_to_key_events("\r" if pressed == "\n" else pressed)
 
 
-def use_keyboard(driver: type[Driver]) -> None:
-    """Make a driver use `Keyboard`; ignore drivers that read no terminal."""
+class Output(WriterThread):
+    """Writes to the terminal, and drops the text once the terminal has closed.
+
+    Textual's thread would end there, and the app would then wait for room in its queue forever.
+    """
+
+    def run(self) -> None:
+        """Write the queued text until the driver closes."""
+        while (text := self._queue.get()) is not None:
+            with suppress(OSError):
+                self._file.write(text)
+                if self._queue.empty():
+                    self._file.flush()
+
+        with suppress(OSError):
+            self._file.flush()
+
+
+def adapt_driver(driver: type[Driver]) -> None:
+    """Make a driver use `Keyboard` and `Output`; ignore drivers without a terminal."""
     module: Any = sys.modules[driver.__module__]
     if hasattr(module, "XTermParser"):
         module.XTermParser = Keyboard
+    if hasattr(module, "WriterThread"):
+        module.WriterThread = Output
+
+
+def stop_input(app: App[Any]) -> None:
+    """End the thread that reads the terminal.
+
+    An interrupt can skip Textual's shutdown, and that thread would then keep the process alive.
+    """
+    if exit_event := getattr(app._driver, "exit_event", None):
+        exit_event.set()
 
 
 def call_after(widget: Widget, seconds: float, callback: Callable[[], None]) -> Timer:
