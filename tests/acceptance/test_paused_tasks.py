@@ -79,7 +79,8 @@ def test_calls_that_the_worker_has_wait_and_then_run_in_order(
     barrier.unlink()
     for other in (flow.tasks.mail, flow.tasks.partner):
         assert [other(n, timeout=60) for n in range(10)] == list(range(10))
-    assert len(numbers(ledger)) < 104  # the rest of a running batch
+    started = numbers(ledger)
+    assert len(started[started.index(99) :]) <= 4  # the rest of a running batch
     cluster.flowctl("resume", f"tasks.{task}")
     until(lambda: len(numbers(ledger)) >= COUNT, "all calls have run")
     # RabbitMQ shuffles many returned messages; under a limit, none returns.

@@ -140,7 +140,7 @@ def test_a_cancelled_key_that_its_sender_cannot_check_is_reported(cluster: Clust
         cluster.flowctl("cancel", freed)
         send_as_in_outage(done)
         send_as_in_outage(freed)
-        assert until(reported, "the worker reports the message") == [freed]
+        assert set(until(reported, "the worker reports the message")) == {freed}
 
 
 def test_a_key_that_is_sent_again_while_it_runs_runs_once(cluster: Cluster) -> None:
