@@ -433,6 +433,8 @@ class Worker:
         if (cancellations := self._admission.cancellations).ids:
             messages = (delivery.message for delivery in batch if isinstance(delivery, Delivery))
             self._committer.report_cancelled_keys(filter(cancellations.covers, messages))
+            for call in triaged.calls.values():
+                call.arrived_cancelled = cancellations.covers(call.message)
         if triaged.unreadable:
             self._in_flight |= {key_of(call.message): call for call, _ in triaged.unreadable}
             self._commit_unrun((), triaged.unreadable)

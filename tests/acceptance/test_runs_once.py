@@ -140,7 +140,14 @@ def test_a_cancelled_key_that_its_sender_cannot_check_is_reported(cluster: Clust
         cluster.flowctl("cancel", freed)
         send_as_in_outage(done)
         send_as_in_outage(freed)
-        assert set(until(reported, "the worker reports the message")) == {freed}
+        until(reported, "the worker reports the message")
+        wait_until_drained(net, "a.step")
+        assert reported() == [freed]
+
+        # Now the cancelled call has a record, which the worker looks up too.
+        send_as_in_outage(freed)
+        wait_until_drained(net, "a.step")
+        assert reported() == [freed, freed]
 
 
 def test_a_key_that_is_sent_again_while_it_runs_runs_once(cluster: Cluster) -> None:

@@ -131,6 +131,8 @@ class ActiveCall(Struct):
     """The time limit that its executor reported with the line, if the task has its own."""
     redelivered: bool = False
     """Another consumer may have received it and may still run it."""
+    arrived_cancelled: bool = False
+    """Its cancellation was known at its arrival, so a reuse of its key was reported then."""
     suspect: bool = False
     """It was redelivered so often that it may crash its worker: its start is recorded first."""
     lost_starts: int = 0

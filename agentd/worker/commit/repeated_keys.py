@@ -42,7 +42,7 @@ def check_keys(control: Control, run: Sequence[ActiveCall], dropped: Sequence[Ac
         if uncompared := [id_ for id_ in first if is_uncompared(first[id_], inputs[id_])]:
             log.warning("%s", uncompared_values(uncompared))
     if dropped:
-        messages = (call.message for call in dropped)
+        messages = (call.message for call in dropped if not call.arrived_cancelled)
         report_cancelled_keys(control, dropped[0].route.socket.network, messages)
 
 
