@@ -31,7 +31,7 @@ class MessageLaws:
         self._sends = dict(zip(trial.runs, trial.flow.sends, strict=False))
 
     def violations(self) -> Iterator[Violation]:
-        if self._records.has_retry_as_new_call:
+        if self._records.has_retry_from_record:
             return
         for message in self._published:
             yield from unmet("message", _short(message), self._of_any(message))
