@@ -52,9 +52,12 @@ class RestartedKeys(Repository):
         successors: dict[CallId, CallId] = {}
         warnings: list[str] = []
         for work in failed.unsuccessful(ids):
-            # Another sender may have restarted the work since the key was read.
+            obstacles = failed.examine(work).obstacles
+
+            # Another sender may have restarted the work since the key was read. This is checked
+            # last, because `examine` takes such a restart for a replay.
             if not failed.restarted(work.calls):
-                if obstacles := failed.examine(work).obstacles:
+                if obstacles:
                     warnings += obstacles
                     continue
                 warnings += failed.describe_used_up(work)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from itertools import chain
 from threading import Barrier
 from typing import Any
@@ -16,6 +17,7 @@ from flowctl.model.ids import CallId
 from flowctl.services.calls import failed_calls, publishing, replays, retrying
 from flowctl.services.queues import backlog
 from flowctl.services.records import call_changes
+from flowctl.state.calls.failed_work import FailedWork, Finding, Work
 from flowctl.state.store import open_store
 from tests.apps.billing_app import (
     BROKEN,
@@ -269,6 +271,31 @@ def test_senders_at_once_get_one_new_call(flow: LocalFlow, state_url: str) -> No
     # A sender that has read the key long ago must not lead it back.
     flow._control.store.traffic.restarts.replace("tenants", planned, {}, 0.0)
     assert provision.handle(key="k").id == third != second
+
+
+def test_a_restart_during_the_plan_is_not_taken_for_a_replay(
+    flow: LocalFlow, state_url: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    BROKEN.add("a")
+    first = CallId(start(provision).id)
+    restarts = flow._control.store.traffic.restarts
+    planned = restarts.plan([first])
+
+    def restart() -> None:
+        with closing(open_store(state_url)) as store:
+            store.traffic.restarts.replace("tenants", planned, {}, 0.0)
+
+    def examine_after_restart(failed: FailedWork, work: Work) -> Finding:
+        monkeypatch.setattr(FailedWork, "examine", examine)
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(restart).result()
+        return examine(failed, work)
+
+    examine = FailedWork.examine
+    monkeypatch.setattr(FailedWork, "examine", examine_after_restart)
+    overtaken = restarts.plan([first])
+
+    assert (overtaken.successors, overtaken.warnings) == (planned.successors, [])
 
 
 @on_sqlite
