@@ -36,15 +36,17 @@ def test_memory_does_not_grow_over_time(home: Home) -> None:
 
     async def play(screen: Screen) -> None:
         hire(screen, CLERKS)
-        for rounds in (1, 4, 4):
+        for rounds in (1, 4, 4, 4):
             await watch(screen, afternoon, rounds, SECONDS)
             # The history has a limit, which the next test checks.
             screen.main_screen.history = History(ViewLocation("overview"))
             counted.append(count_objects())
 
     home.play(play, size=(80, 24))
-    first, second = (growth_by_type(*pair, SLACK) for pair in pairwise(counted))
-    assert first.keys() & second.keys() == set(), f"grew twice: {first}, {second}"
+    # A leak grows in each period. Modules are still imported in the first one, and a count can
+    # include the objects of a reading that is under way.
+    first, second, third = (growth_by_type(*pair, SLACK) for pair in pairwise(counted))
+    assert not first.keys() & second.keys() & third.keys(), f"grew: {first}, {second}, {third}"
 
 
 def test_navigation_history_is_bounded() -> None:
