@@ -76,8 +76,7 @@ class EventLaws:
             yield "receipts", len(self._documents(call, "received")) == len(ends)
         for end, attempt in zip(started, attempts, strict=False):
             yield "status", (end["status"] == "finished") == attempt.succeeded
-            if not self._records.has_retry_from_record:
-                yield "trace", end["traceparent"] == self._traces.get(call.run_id, "")
+            yield "trace", end["traceparent"] == self._traces.get(call.run_id, "")
             seconds = datetime.fromisoformat(end["at"]).timestamp() - attempt.end
             # The ledger has the members of a batch in turn, but they end together.
             slack = self._trial.slack * attempt.batch

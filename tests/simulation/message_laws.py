@@ -31,8 +31,6 @@ class MessageLaws:
         self._sends = dict(zip(trial.runs, trial.flow.sends, strict=False))
 
     def violations(self) -> Iterator[Violation]:
-        if self._records.has_retry_from_record:
-            return
         for message in self._published:
             yield from unmet("message", _short(message), self._of_any(message))
         for message in self._messages.values():
@@ -58,6 +56,9 @@ class MessageLaws:
             if step and not (step.is_urgent or self._has_priorities()):
                 yield "priority of a step", not message.priority
             return
+        if message.replays:
+            yield from self._of_repeat(message)
+            return
         entering = self._flow.entering(node.name)
         parent = self._messages.get(message.parent)
         if parent and node.parameters == ("x",) and self._has_one_input(parent):
@@ -68,6 +69,12 @@ class MessageLaws:
             yield from self._of_send(message, entering[0], parent)
         elif parent and message.plug:
             yield from self._inherits(message, parent)
+
+    def _of_repeat(self, message: Message) -> Claims:
+        """A new call that retries a failed one has its priority, but not the options of its send."""
+        former = self._messages.get(message.replays)
+        if former and former.priority and former.run_id == message.run_id:
+            yield "priority", message.priority == former.priority or not self._has_one_input(former)
 
     def _has_one_input(self, message: Message) -> bool:
         """The call of a join or gather may take its attributes from any of its values."""

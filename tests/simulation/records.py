@@ -66,13 +66,6 @@ class Records:
     """The calls whose retry warns that an error plug has handled the failure."""
     unhandled: set[str] = field(default_factory=set)
     """The failures without a dead letter that `flowctl status` lists."""
-    reopened_streams: set[str] = field(default_factory=set)
-    """The streams that were retried from their records; unlike other calls, they keep their IDs."""
-
-    @property
-    def has_retry_from_record(self) -> bool:
-        """Whether a call was retried from its record, which has neither the trace nor the priority."""
-        return bool(self.reopened_streams) or any(call.replays for call in self.calls.values())
 
     def of_run(self, run: str) -> list[Call]:
         return [call for call in self.calls.values() if call.run_id == run]
@@ -86,25 +79,11 @@ def read(control: Control, trial: Trial) -> Records:
     records = read_calls(control, trial)
     _read_events(records, control)
     _read_failures(records, control, trial)
-    records.reopened_streams = _reopened_streams(records, trial)
     for run in dict.fromkeys(call.run_id for call in records.calls.values()):
         records.summaries[run] = run_summaries.read(control, run)
         records.found[run] = found_runs.describe(control, Match(run, "", "", control.clock.now()))
         records.sentences[run] = RunProgress(control, run).check().sentence
     return records
-
-
-def _reopened_streams(records: Records, trial: Trial) -> set[str]:
-    returned_letters = {
-        message.id for queue, message in trial.published if message.reason and not is_dead(queue)
-    }
-    return {
-        call_id
-        for call_id, node in records.nodes.items()
-        if node.is_stream
-        and call_id not in returned_letters
-        and any(event.action == "sent again" for event in records.events.get(call_id, ()))
-    }
 
 
 def dead_letters(control: Control) -> dict[str, list[Message]]:

@@ -89,6 +89,9 @@ class Failure(Struct, frozen=True, kw_only=True):
     """Only if a task has raised a `flowctl.Failure` with one of `RESERVED_TYPES`."""
     is_expected: bool | UnsetType = UNSET
     """Only if the task lists the exception as an ordinary answer: no dead letter, and no alert."""
+    priority: str | UnsetType = UNSET
+    traceparent: str | UnsetType = UNSET
+    """Those of the message, if it has them; a retry without a dead letter takes them from here."""
 
     @property
     def reason(self) -> str:

@@ -107,6 +107,8 @@ def failure_document(
         attempt=message.attempt,
         worker=worker,
         input=_decoded(given) if len(given.body) <= MAX_LISTED_INPUT else None,
+        priority=message.priority or msgspec.UNSET,
+        traceparent=message.traceparent or msgspec.UNSET,
     )
 
 

@@ -174,6 +174,9 @@ def _send_from_records(
         argument = call.argument if call.failure and call.failure.reason == JOIN_TIMEOUT else ""
         message = structs.replace(message, parent=call.parent, plug=call.plug, argument=argument)
         message = structs.replace(message, cleans_up=call.id in cleaning_up)
+        if failure := call.failure:
+            priority, traceparent = failure.priority or "", failure.traceparent or ""
+            message = structs.replace(message, priority=priority, traceparent=traceparent)
 
         if pointer := pointers.get(call.id):
             message = _in_canvas(control, call, message, pointer)
@@ -223,7 +226,7 @@ def _as_same_step(control: Control, call: Call, message: Message, position: str)
     pointer = read_pointer(position)
     cleans_up = pointer is not None and pointer.cleans_up
     if pointer and (canvases := control.store.traffic.canvases.find([pointer.canvas])):
-        canvas = canvases[0]  # it has the trace and the priority, which a record lacks
+        canvas = canvases[0]  # the failure of a pattern, or one from 0.8.0, lacks these attributes
         step = at(canvas.program, pointer.path)
         priority = step.priority if isinstance(step, Step) and step.priority else canvas.priority
         message = structs.replace(message, traceparent=canvas.traceparent, priority=priority)

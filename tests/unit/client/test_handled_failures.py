@@ -15,7 +15,9 @@ from flowctl.errors import Refused
 from flowctl.features.monitoring.services import checks
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.services.calls import (
+    calls,
     cancellations,
     failed_calls,
     handled_failures,
@@ -109,6 +111,23 @@ def test_the_error_plug_of_a_task_counts_only_if_the_call_is_no_step(flow: Local
     assert "failure of tasks.store to" in handled_failures.retry_warning(
         flow._control, failed(flow)
     )
+
+
+def test_a_retry_without_a_dead_letter_keeps_the_priority_and_the_trace(flow: LocalFlow) -> None:
+    traceparent = f"00-{'a' * 32}-{'b' * 16}-01"
+    control = flow._control
+    store.send("bystander")
+    socket = control.store.flows.socket("tasks.store", "docs")
+    options = SendOptions(priority="high", traceparent=traceparent)
+    sent = calls.send(control, socket, [Payload(b'"a"')], options)
+    flow.advance("1s")
+    (call,) = [call for call in failed(flow) if call.id in sent]
+
+    (repeat,) = retrying.retry(control, [call])
+    flow.advance("1s")
+
+    (retried,) = [other for other in failed(flow) if other.id == repeat.id != call.id]
+    assert (retried.failure.priority, retried.failure.traceparent) == ("high", traceparent)
 
 
 def test_a_replay_by_tag_warns_too(flow: LocalFlow) -> None:
