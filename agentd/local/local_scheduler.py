@@ -52,6 +52,8 @@ class LocalScheduler:
         model = self.declare_queues()
         for dead, letters in self._broker.expire().items():
             unrun_calls.end_expired(control, dead, [letters])
+            expired = {letter.id: letter.sent_at for letter in letters}
+            unrun_calls.delete_duplicates(control, dead, expired, len(expired))
         self._cancelled.run(model.revision)
         decisions = 0.0 if self._decided.run() else self._decided.seconds_left()
         joins = self._end_overdue_values(model)

@@ -329,7 +329,7 @@ class _QueueReader:
         end_calls(self._control, name, self._pages(name, watched.read_ids, read))
 
         if is_dead(name):
-            self._delete_duplicates(name, read.expired)
+            unrun_calls.delete_duplicates(self._control, name, read.expired, _DELETED_AT_ONCE)
 
         now = self._control.clock.monotonic()
         watched.read_ids = set(read.ids)
@@ -338,17 +338,6 @@ class _QueueReader:
             watched.read_at = now + COMMAND_PAUSE
         else:
             watched.read_at = now + REREAD_AFTER
-
-    def _delete_duplicates(self, dead: QueueName, expired: dict[CallId, datetime | None]) -> None:
-        """Delete the expired messages, left by a crash, of calls whose functions have returned."""
-        traffic = self._control.store.traffic
-        started = traffic.calls.find(sorted(traffic.retries.find_started(list(expired))))
-        returned = [call for call in started if call.has_returned]
-
-        # Two sends of a Celery task ID can share a record; the letter of the other one stays.
-        duplicates = [call.id for call in returned if call.sent_at == expired[call.id]]
-        for call_id in duplicates[:_DELETED_AT_ONCE]:
-            self._control.broker.remove(dead, call_id)
 
     def _pages(
         self, name: QueueName, earlier: set[str], read: _ReadMessages

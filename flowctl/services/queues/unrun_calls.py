@@ -14,7 +14,8 @@ needs to know about the socket, which may no longer exist.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -42,6 +43,7 @@ from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.joining import required_inputs
 from flowctl.model.calls.messages import BROKER_REASONS, PURGED, REMOVED, Failure, Message, Outgoing
+from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import PlugKind, Socket, Track
 from flowctl.model.networks.naming import target_in_name, with_queue
 from flowctl.planning.unrun_calls import Destination, UnrunCall, given_up, timed_out
@@ -131,6 +133,23 @@ def enforce_deadlines(control: Control) -> float:
 def end_expired(control: Control, dead: QueueName, pages: Iterable[Sequence[Message]]) -> None:
     """End the calls of those dead letters that the broker made."""
     _end(control, dead, pages, None)
+
+
+def delete_duplicates(
+    control: Control, dead: QueueName, expired: Mapping[CallId, datetime | None], most: int
+) -> None:
+    """Delete the expired messages, left by a crash, of calls whose functions have returned.
+
+    `expired` tells when each message was sent.
+    """
+    traffic = control.store.traffic
+    started = traffic.calls.find(sorted(traffic.retries.find_started(list(expired))))
+    returned = [call for call in started if call.has_returned]
+
+    # Two sends of a Celery task ID can share a record; the letter of the other one stays.
+    duplicates = [call.id for call in returned if call.sent_at == expired[call.id]]
+    for call_id in duplicates[:most]:
+        control.broker.remove(dead, call_id)
 
 
 def give_up(control: Control, queue: QueueName, letters: Sequence[tuple[Call, Message]]) -> None:
