@@ -120,7 +120,7 @@ TESTED = (
     Seeds("delayed-histories", SERIES["histories"], (34, 817, 971)),
     # These once broke a law.
     Seeds("cyclic-steps", SERIES["workers"], (30,)),
-    Seeds("repaired-flows", SERIES["flows"], (358, 611, 5027), (3073, 19669, 16541038)),
+    Seeds("repaired-flows", SERIES["flows"], (358, 611, 5027), (3073, 19669, 16541038, 56420809)),
     Seeds("repaired-histories", _repaired_history, (23, 1006, 1007)),
     Seeds(
         "undone-removals",
@@ -179,7 +179,7 @@ TESTED = (
         "repaired-combined",
         SERIES["combined"],
         (),
-        (25, 10958627, 10958633, 10958655, 16541000, 9651935, 16963175, 57677857),
+        (25, 10958627, 10958633, 10958655, 16541000, 9651935, 16963175, 57677857, 56420668),
     ),
     Seeds(
         "repaired-combined-workers",

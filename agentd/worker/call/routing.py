@@ -408,8 +408,10 @@ def _outputs(route: CallRoute, message: Message, outcome: CallEnd) -> list[Outgo
 
     tickets = route.tickets(message, outcome.gathers)
     by_output = _messages_by_output(route, message, plugs, outputs, outcome, tickets.scatters)
+    outgoing = [sent for messages in by_output for sent in messages]
+    unused = _unused_queues(route, outgoing)
     if not outcome.scatter:
-        return send_once(tickets, message, [sent for messages in by_output for sent in messages])
+        return send_once(tickets, message, outgoing, unused)
 
     chosen = [plug for plug in plugs if accepts(plug, CallOutput(b""), outcome.routes)]
     forking = forking_plugs(route.collectors, route.socket.id, chosen)
@@ -421,9 +423,16 @@ def _outputs(route: CallRoute, message: Message, outcome: CallEnd) -> list[Outgo
     scattered = [
         sent
         for index, messages in enumerate(by_output)
-        for sent in scatter.value(index, len(outputs), messages)
+        for sent in scatter.value(index, len(outputs), messages, unused)
     ]
     return scattered + (scatter.surplus() if outputs else scatter.end(0))
+
+
+def _unused_queues(route: CallRoute, outgoing: Sequence[Outgoing]) -> list[QueueName]:
+    """Return the queues of the plugs that a successful call has chosen for none of its outputs."""
+    used = {sent.queue for sent in outgoing}
+    offered = (plug.queue for plug in route.outbound if plug.spec.kind is not PlugKind.ERROR)
+    return [queue for queue in offered if queue not in used]
 
 
 def _plugs_for(route: CallRoute, outcome: CallEnd) -> list[Plug]:

@@ -11,16 +11,20 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.tickets import Reason, Tickets, generator_mark
 from flowctl.model.networks.collectors import Collectors
 from flowctl.model.networks.flow import Plug
 
 
-def send_once(tickets: Tickets, sender: Message, sent: Sequence[Outgoing]) -> list[Outgoing]:
+def send_once(
+    tickets: Tickets, sender: Message, sent: Sequence[Outgoing], unused: Sequence[QueueName] = ()
+) -> list[Outgoing]:
     """Return the messages of a call that is no generator with their tickets, and its absences."""
     joins = tickets.collectors.forked_joins([outgoing.queue for outgoing in sent])
-    return tickets.forked(joins, sender.id).pass_on(sender, sent) + tickets.return_surplus(sender)
+    passed = tickets.forked(joins, sender.id).pass_on(sender, sent, unused=unused)
+    return passed + tickets.return_surplus(sender)
 
 
 def forking_plugs(collectors: Collectors, socket_id: str, plugs: Sequence[Plug]) -> list[Plug]:
@@ -57,14 +61,16 @@ class Scatter:
             whole += collectors.forked_joins([plug.queue for plug in plugs])
         self._tickets = tickets.forked(whole, sender.id)
 
-    def value(self, index: int, total: int, sent: Sequence[Outgoing]) -> list[Outgoing]:
+    def value(
+        self, index: int, total: int, sent: Sequence[Outgoing], unused: Sequence[QueueName] = ()
+    ) -> list[Outgoing]:
         """Return the messages for one value with their tickets, and its absences."""
         if not self._tickets.collectors.by_name:
             return list(sent)
         tickets = self._at(index, total)
         joins = tickets.collectors.forked_joins([outgoing.queue for outgoing in sent])
         tickets = tickets.forked(joins, f"{self._sender.id}.{index}")
-        return tickets.pass_on(self._sender, sent, str(index))
+        return tickets.pass_on(self._sender, sent, str(index), unused=unused)
 
     def end(self, count: int) -> list[Outgoing]:
         """Return the absences of a generator without values, or of a stream.

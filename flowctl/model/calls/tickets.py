@@ -6,7 +6,8 @@ is complete when all parts of its tickets have arrived.
 - A generator issues a ticket for each of its values and gathers, and a fork one for its join.
 - A call divides each ticket among its messages that lead to the collector (`Gather.branches`).
 - If no message of a call leads to a collector, the call sends the ticket straight to that
-  collector, in an absence.
+  collector, in an absence. A part of the ticket goes that way if the call chooses among its plugs,
+  and thereby leaves an argument of a join without a value.
 - A ticket is *late* if its collector does not wait for it, as in the retry of a call whose value
   the gather has omitted.
 - A call that has joined values may have several tickets for one collector. The call continues one
@@ -239,10 +240,12 @@ class Tickets:
         sent: Sequence[Outgoing],
         label: str = "",
         reason: Reason = Reason.NO_VALUE,
+        unused: Sequence[QueueName] = (),
     ) -> list[Outgoing]:
         """Return messages with their parts of the tickets, and the absences for all others.
 
-        `label` distinguishes the IDs of the absences of one call.
+        `label` distinguishes the IDs of the absences of one call. `unused` are the queues of the
+        plugs that the call has not chosen.
         """
         messages = list(sent)
         parts: list[list[Gather]] = [[] for _ in messages]
@@ -263,8 +266,8 @@ class Tickets:
                 parts.append([])
                 if not needs_all(collector):
                     omissions.append(self._omission(sender, collector, label))
-            elif not (leading or is_late(ticket)):
-                leading = [len(messages)]
+            elif not is_late(ticket) and (not leading or self._omits_argument(name, sent, unused)):
+                leading.append(len(messages))
                 messages.append(self.absence(sender, collector, label, reason))
                 parts.append([])
 
@@ -272,6 +275,14 @@ class Tickets:
                 parts[number].insert(0, branch(ticket, index, len(leading)))
 
         return list(map(_with_tickets, messages, parts)) + omissions
+
+    def _omits_argument(
+        self, join: str, sent: Sequence[Outgoing], unused: Sequence[QueueName]
+    ) -> bool:
+        """Return whether only a plug that was not chosen leads to some argument of a join."""
+        reach = self.collectors.reach
+        offered = {argument for queue in unused for argument in reach(queue).get(join, ())}
+        return bool(offered.difference(*(reach(own.queue).get(join, ()) for own in sent)))
 
     def _omission(self, sender: Message, gather: Collector, label: str) -> Outgoing:
         """Return an absence without tickets, whose record makes the run partial."""
