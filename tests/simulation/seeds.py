@@ -90,7 +90,7 @@ TESTED = (
         "releases",
         SERIES["releases"],
         (),
-        (*range(8), 37, 81, 119, 88060789),
+        (*range(8), 37, 81, 119, 88060789, 58413111),
         _operations_took_place,
     ),
     Seeds("events", SERIES["events"], (), range(16), _operations_took_place),

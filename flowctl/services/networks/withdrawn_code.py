@@ -50,6 +50,10 @@ def _withdrawn_with_code(control: Control, planned: Plan) -> Iterator[tuple[Matc
     with_live_code = set[str]()
     for match in known_files.with_same_code(control, spec, {*unproven}):
         rollout = match.canary
+        # A running canary of other files has proved nothing, and this plan replaces it.
+        if rollout and rollout.is_active and not unproven <= match.same_code:
+            continue
+
         # A version with the same code has not tried the tasks that this plan adds to it.
         with_new_tasks = {change.owner for change in match.changes.of("socket", "add")}
 
