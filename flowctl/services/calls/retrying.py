@@ -226,7 +226,8 @@ def _as_same_step(control: Control, call: Call, message: Message, position: str)
     pointer = read_pointer(position)
     cleans_up = pointer is not None and pointer.cleans_up
     if pointer and (canvases := control.store.traffic.canvases.find([pointer.canvas])):
-        canvas = canvases[0]  # the failure of a pattern, or one from 0.8.0, lacks these attributes
+        # Not every recorded failure has the priority and the trace: those of 0.8.0 lack them.
+        canvas = canvases[0]
         step = at(canvas.program, pointer.path)
         priority = step.priority if isinstance(step, Step) and step.priority else canvas.priority
         message = structs.replace(message, traceparent=canvas.traceparent, priority=priority)
