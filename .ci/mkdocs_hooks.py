@@ -1,7 +1,5 @@
 """Adapts the manual, which is written to be read in the repository, to a site."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from pathlib import Path

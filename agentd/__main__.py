@@ -1,7 +1,5 @@
 """Command line of `agentd`: parse the options, assemble the daemon, run it."""
 
-from __future__ import annotations
-
 import argparse
 import logging
 import os

@@ -4,8 +4,6 @@ The threads in `event_sources.py` and `state_sync.py` fill the queue. The main t
 for the database, a build or a worker.
 """
 
-from __future__ import annotations
-
 import logging
 import signal
 from collections import Counter

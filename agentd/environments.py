@@ -8,8 +8,6 @@ The cache has its parts in `venvs`, `checkouts`, `git`, `pythons`, `images` and 
 `host/cache_use.py` records which of them are in use, and `host/cache_cleaning.py` removes others.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import platform

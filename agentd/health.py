@@ -4,8 +4,6 @@
 the Prometheus text format.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from http import HTTPStatus

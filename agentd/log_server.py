@@ -4,8 +4,6 @@ One thread that runs only while there are requests. It has a separate database c
 it never delays the agent.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable, Iterator, Sequence

@@ -6,8 +6,6 @@ read, or if no scheduler fires the timers: workers then fire the timers of their
 If the last check is only too old, both are false.
 """
 
-from __future__ import annotations
-
 from math import inf
 from typing import TYPE_CHECKING
 

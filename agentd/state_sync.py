@@ -5,8 +5,6 @@ until it succeeds. Consecutive heartbeats of workers are written together. Assig
 the revision changes, which the database announces, and periodically.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import socket
@@ -184,14 +182,14 @@ class StateSync(threading.Thread):
         while updates := self._take_updates():
             try:
                 self._write_unless_refused(control, updates)
-            except (StateUnavailable, SchemaMismatch):
+            except StateUnavailable, SchemaMismatch:
                 self._requeue(updates)
                 raise
 
     def _write_unless_refused(self, control: Control, updates: Sequence[Update]) -> None:
         try:
             self._write(control, updates)
-        except (StateUnavailable, SchemaMismatch):
+        except StateUnavailable, SchemaMismatch:
             raise
         except FlowError as error:
             if len(updates) == 1:

@@ -3,8 +3,6 @@
 The public names are imported on first use, so `import flowctl` is fast.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -5,8 +5,6 @@ succeed later without changes. The package that uses a library converts its erro
 with `from`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, Literal

@@ -3,8 +3,6 @@
 pytest loads it in every project whose environment has flowctl, so it imports almost nothing.
 """
 
-from __future__ import annotations
-
 import threading
 import traceback
 from collections.abc import Generator, Iterator

@@ -1,7 +1,5 @@
 """Command line of `schedulerd`: read settings and policy, handle signals, run the daemon."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

@@ -9,8 +9,6 @@ The database refuses the writes of an earlier term with `Conflict`; this process
 task succeeds again.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The registry of the features that have work for the scheduler, which also runs without them."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Mapping
 from contextlib import AbstractContextManager, nullcontext

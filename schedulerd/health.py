@@ -1,7 +1,5 @@
 """Health of this scheduler over HTTP."""
 
-from __future__ import annotations
-
 import json
 from http import HTTPStatus
 from http.server import ThreadingHTTPServer

@@ -1,7 +1,5 @@
 """Intervals, timeouts and retention times of the scheduler, in seconds."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Annotated
 

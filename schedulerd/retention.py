@@ -1,7 +1,5 @@
 """Deletes records older than their retention time, within a limited share of the time."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from datetime import datetime, timedelta

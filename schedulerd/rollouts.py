@@ -8,8 +8,6 @@ side. The evidence is what was counted of the calls of both sides, and `flowctl/
 decides from it.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable, Iterator
 from datetime import datetime

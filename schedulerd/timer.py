@@ -5,8 +5,6 @@ periodic functions without stored jobs, so it can neither lose nor repeat any. I
 clock, so setting the clock must not delay it for more than a moment.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable, Sequence

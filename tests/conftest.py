@@ -1,7 +1,5 @@
 """Real servers for tests: private, one a test process, ended with it."""
 
-from __future__ import annotations
-
 import gc
 import logging
 import os

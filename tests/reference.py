@@ -3,8 +3,6 @@
 Each page has marks, `<!-- generated: NAME -->` and `<!-- end -->`; the text around them is kept.
 """
 
-from __future__ import annotations
-
 import argparse
 import ast
 import inspect

@@ -3,8 +3,6 @@
 `make screens` writes them, which takes about three minutes. Use an idle machine: its load is in the pictures.
 """
 
-from __future__ import annotations
-
 import asyncio
 import getpass
 import os

@@ -4,8 +4,6 @@ setuptools takes only files below the folder of pyproject.toml, and git on Windo
 symbolic links.
 """
 
-from __future__ import annotations
-
 import shutil
 import zipfile
 from collections.abc import Iterator

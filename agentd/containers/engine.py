@@ -1,7 +1,5 @@
 """The container engine of this host: podman, or docker without podman or if DOCKER_HOST is set."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import shlex

@@ -4,8 +4,6 @@ A record in the cache names each image that was checked on this host. Only image
 pulled are removed.
 """
 
-from __future__ import annotations
-
 import base64
 import platform
 import re

@@ -5,8 +5,6 @@ nothing of the image: that may have no Python, an old one, or another C library.
 the Python of their image.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -8,8 +8,6 @@ With these ends, the first process receives a start request: JSON with the comma
 of the executor.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import secrets

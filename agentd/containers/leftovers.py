@@ -4,8 +4,6 @@ Normally they end with their worker, and the engine removes them. Some remain if
 killed as well, or if the host lost power.
 """
 
-from __future__ import annotations
-
 import logging
 import subprocess
 import threading

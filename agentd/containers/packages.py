@@ -3,8 +3,6 @@
 So the packages fit the Python and the libraries of the image, whatever this host has.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

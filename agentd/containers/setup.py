@@ -3,8 +3,6 @@
 `identity` is the worker's assignment file, which names the image and the built folders.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress

@@ -5,8 +5,6 @@ socket in a mounted folder. The engine needs most of the time that a new executo
 keeps one container ready for the next one.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import re

@@ -7,8 +7,6 @@ cluster.
 uploaded copy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 

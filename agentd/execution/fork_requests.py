@@ -4,8 +4,6 @@ The preloaded process (`worker/preloaded.py`) forks a spare worker before the wo
 deployment, so that an idle deployment starts quickly.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from flowctl.model.networks.flow import ProcessorSpec

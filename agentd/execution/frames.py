@@ -3,8 +3,6 @@
 The other end is `agentd/runtime/wire.py`, which may import only the standard library.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from enum import IntEnum

@@ -4,8 +4,6 @@ It names the deployment that the worker serves, and its built environment. The w
 processor and its sockets from the database.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

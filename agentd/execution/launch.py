@@ -4,8 +4,6 @@ An executor leads a separate session. Its descendants are found by session, by p
 in their environment, which also finds a daemon that left the session and lost its parent.
 """
 
-from __future__ import annotations
-
 import os
 import secrets
 import signal
@@ -249,5 +247,5 @@ def is_marked(pid: int, token: str) -> bool:
 def _kill(pid: int) -> None:
     try:
         os.kill(pid, signal.SIGKILL)
-    except (ProcessLookupError, PermissionError):
+    except ProcessLookupError, PermissionError:
         return

@@ -4,8 +4,6 @@ The administrator of a host allows users by name (`allowed_users`). The worker m
 have the capabilities to change its user and to handle files and processes of others.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import stat

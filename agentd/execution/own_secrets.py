@@ -4,8 +4,6 @@ The worker reads these files. Libraries such as pydantic-settings keep their val
 `os.environ`, and the values must be known before the import, which may fail with one of them.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections import deque

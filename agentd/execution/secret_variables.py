@@ -1,7 +1,5 @@
 """Decides what is secret in a file of variables, and therefore masked in logs. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from urllib.parse import unquote

@@ -4,8 +4,6 @@ A worker does that after the end of each executor. It also writes the places tha
 into its scratch folder, so that the agent does it after the end of the worker, or of the host.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import os

@@ -1,7 +1,5 @@
 """The environment variables of executors, with decrypted secrets."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Timeouts of the workers of this host, read from the environment of the agent."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import dataclass
 from math import inf

@@ -3,8 +3,6 @@
 `cache_use` decides what is unused. A checkout into which tasks have written always stays.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections import Counter

@@ -1,7 +1,5 @@
 """Identifies the folders of the cache by their inodes: a deleted one may have been built again."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from contextlib import suppress

@@ -9,8 +9,6 @@ Its agent claims the result before the build ends. So a folder is unused if no c
 it is older than all running builds.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import secrets
@@ -201,7 +199,7 @@ def _valid_claims(cache: Path, now: float) -> Iterator[tuple[str, Claim]]:
 def _read(file: Path, kind: type[T]) -> T:
     try:
         return decoding.decode(file.read_bytes(), kind)
-    except (FileNotFoundError, msgspec.MsgspecError):
+    except FileNotFoundError, msgspec.MsgspecError:
         return kind()
 
 

@@ -7,8 +7,6 @@ The usual name of a checkout follows from the code alone; other networks get a v
 The link `checkout-owners/USUAL` points to the ID of the owner, and is never followed.
 """
 
-from __future__ import annotations
-
 import hashlib
 import shutil
 from collections.abc import Callable

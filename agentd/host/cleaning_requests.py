@@ -1,7 +1,5 @@
 """Answers `flowctl gc`: lists the unused images or cache folders of this host, or removes them."""
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable

@@ -7,8 +7,6 @@ first ends what is left of its executors and then removes their files. So no GPU
 whichever process is killed, and after a restart of the agent.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
@@ -110,7 +108,7 @@ def read_offer(folder: Path) -> OfferedGpus:
     """Return the GPUs that were offered last."""
     try:
         return decoding.decode((folder / _OFFERED).read_bytes(), OfferedGpus)
-    except (OSError, msgspec.MsgspecError):
+    except OSError, msgspec.MsgspecError:
         return OfferedGpus()
 
 

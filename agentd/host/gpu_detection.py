@@ -3,8 +3,6 @@
 That happens in a separate thread, because a broken driver can block these programs.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 import shutil

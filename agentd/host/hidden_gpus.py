@@ -1,7 +1,5 @@
 """Hides GPUs from code that reserves none, while other code on its agent reserves some."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from msgspec import structs

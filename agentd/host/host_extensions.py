@@ -5,8 +5,6 @@ why the host is unhealthy, or an empty text; that becomes its `reason`. A `fault
 extension itself, and changes neither. `is_pending` is true until a check's first result or fault.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """What all workers of this agent use together, without short bursts."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Collection
 from math import inf

@@ -1,7 +1,5 @@
 """The memory and GPUs that this agent offers: as configured, or all that it may use."""
 
-from __future__ import annotations
-
 import logging
 from argparse import ArgumentTypeError
 from pathlib import Path

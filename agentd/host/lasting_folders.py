@@ -5,8 +5,6 @@ rename. A link with the name of the network leads to it, for users, and for a ne
 created again.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from contextlib import suppress
@@ -35,7 +33,7 @@ def prepare(control: Control, network: str) -> str:
 
     try:
         folder = top / control.store.flows.network(network).id
-    except (NotFound, SchemaMismatch):
+    except NotFound, SchemaMismatch:
         return ""
     except StateUnavailable:
         if not link.is_dir():

@@ -6,8 +6,6 @@ not count, since the kernel can reclaim them. The proportional part is slow to r
 to the size of the process; the upper bound, in which a shared page counts for each process, is not.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Collection, Mapping, Sequence

@@ -4,8 +4,6 @@ Pids are reused, so a process is identified by boot, pid, start time and a token
 arguments. From then on it is referred to by a pidfd, which never refers to another process.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """Resource measurements of this host and of groups of processes."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Collection, Mapping, Sequence

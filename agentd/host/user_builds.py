@@ -10,8 +10,6 @@ neither reads nor changes what it leaves. The folder of such an environment has 
 This module is also the program of that process: `python -m agentd.host.user_builds JOB`.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import shutil

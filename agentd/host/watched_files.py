@@ -4,8 +4,6 @@ Workers record these files when an executor starts (`worker/executors/loaded_fil
 reads only sources, so each watched path is passed to it as an artificial source.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

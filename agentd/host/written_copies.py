@@ -4,8 +4,6 @@ Each checkout has a manifest of the files that it had before any task ran in it.
 other files holds data that exists nowhere else, so it is reported and not pruned.
 """
 
-from __future__ import annotations
-
 import functools
 import hashlib
 import logging
@@ -241,7 +239,7 @@ def _file(cache: Path, name: str) -> Path:
 def _read(cache: Path, name: str) -> _Manifest | None:
     try:
         return decoding.decode(_file(cache, name).read_bytes(), _Manifest)
-    except (OSError, msgspec.MsgspecError):
+    except OSError, msgspec.MsgspecError:
         return None
 
 

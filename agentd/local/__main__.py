@@ -1,7 +1,5 @@
 """`python -m agentd.local FILE`: run the flow described in a file, and write the result."""
 
-from __future__ import annotations
-
 import logging
 import os
 import signal

@@ -9,8 +9,6 @@ record stood for the applied one. Fields that differ between two runs of the sam
 time or a random ID, are *noise*.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack

@@ -3,8 +3,6 @@
 It acts like a worker with one executor.
 """
 
-from __future__ import annotations
-
 import selectors
 from collections.abc import Callable
 from functools import partial

@@ -5,8 +5,6 @@ from Python 3.12 on debuggers may have none. So a thread searches the stacks for
 which debuggers wait. That also finds a debugger that attaches during a call.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 from _thread import LockType, allocate_lock, start_new_thread  # bound before gevent replaces them

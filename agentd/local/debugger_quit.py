@@ -4,8 +4,6 @@ pdb quits by raising an exception in the code that it has stopped. That would be
 and the code or Celery may catch it. So the command is noted where the prompt ends.
 """
 
-from __future__ import annotations
-
 import pdb
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """The choices that a cluster leaves to chance: the next message, the outcomes recorded first."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from random import Random
 

@@ -8,8 +8,6 @@ When a flow ends, the asyncio tasks that its calls and hooks started are cancell
 that outlives the flow refers to them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import os

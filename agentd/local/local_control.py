@@ -1,7 +1,5 @@
 """The `Control` of a local run: a private database, queues in memory, and a simulated clock."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace

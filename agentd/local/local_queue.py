@@ -6,8 +6,6 @@ publishes the outputs. When nothing is due, it moves the clock to the next due t
 waiting, so a retry in an hour runs at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import starmap
 from math import inf

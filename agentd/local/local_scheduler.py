@@ -1,7 +1,5 @@
 """Runs the steps of the scheduler for a local run, and reports when the next one is due."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from math import inf
 

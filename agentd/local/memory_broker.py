@@ -1,7 +1,5 @@
 """The queues of a local run: the part of `Broker` for senders, scheduler and queue operations."""
 
-from __future__ import annotations
-
 from bisect import insort
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -5,8 +5,6 @@ import path, the modules of its source, the environment and the working folder a
 of its processor. Modules of packages are shared, since most cannot be loaded twice.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import types

@@ -8,8 +8,6 @@ Other runs keep the names of the copy, because python-dotenv would otherwise fin
 that no host gets. If pdb starts later, it sets its breakpoints in the copy.
 """
 
-from __future__ import annotations
-
 import os
 import pdb
 import sys

@@ -1,7 +1,5 @@
 """Runs a processor in this process: loads its code and calls its functions."""
 
-from __future__ import annotations
-
 import json
 import os
 import pdb

@@ -4,8 +4,6 @@ The records of the local run keep separate IDs, because several recorded calls s
 Only the functions see the recorded IDs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

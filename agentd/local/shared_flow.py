@@ -1,7 +1,5 @@
 """Flows in the process of a test, for `flowctl.client`."""
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections.abc import Iterator

@@ -4,8 +4,6 @@
 `task.send`: a send of the code is added to the running call, and a send of the test starts a run.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os

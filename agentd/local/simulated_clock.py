@@ -1,7 +1,5 @@
 """The clock of a local run, which skips the time in which nothing happens."""
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 from agentd.local.debugger_clock import debugger_clock

@@ -3,8 +3,6 @@
 `comparison.py` uses it for `flowctl plan --against`.
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping, Sequence
 from copy import copy
@@ -148,7 +146,7 @@ class SingleCalls(LocalQueue):
                 return decoding.json_value(value.body)
             if value.content_type.startswith("text/"):
                 return value.body.decode()
-        except (msgspec.MsgspecError, UnicodeError):
+        except msgspec.MsgspecError, UnicodeError:
             pass
         data = base64.b64encode(value.body).decode()
         return {KEY: "", "type": "bytes", "size": len(value.body), "data": data}

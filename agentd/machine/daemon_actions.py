@@ -1,7 +1,5 @@
 """Commands from the machine to the daemon; executed in order and answered by inputs."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from agentd.machine.inputs import BuiltEnvironment, CanaryBuild, Key, Version

@@ -9,8 +9,6 @@ pid of a worker that is to be replaced. A draining worker finishes its calls and
 that is cut short interrupts them. `ending` means that the agent shuts down with its workers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from math import inf

@@ -1,7 +1,5 @@
 """The status of deployments that the agent reports, derived from their state. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """Describes why a worker or executor ended. Pure."""
 
-from __future__ import annotations
-
 from signal import Signals
 
 MAX_REASON = 4000

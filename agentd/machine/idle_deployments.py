@@ -7,8 +7,6 @@ and starts a worker for the first message.
 empty otherwise.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 

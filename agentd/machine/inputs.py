@@ -4,8 +4,6 @@ The threads in `event_sources.py` and `state_sync.py` create them, the main thre
 the machine. They contain values only, so a test can replay any sequence.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from msgspec import Struct

@@ -9,8 +9,6 @@ database is unavailable, a recovered worker before the first read) is left alone
 Ticks skip an idle deployment that only waits for its next message (`idle_deployments.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import singledispatchmethod
 from math import inf

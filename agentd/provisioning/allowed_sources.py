@@ -6,8 +6,6 @@ archives), `/srv/code/*` (folders), `pypi:NAME` (packages of the index that the 
 `image:REGISTRY/NAME*` (container images). An empty list allows everything.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -5,8 +5,6 @@ cause from other lines: the error of a compiler, of the network, or the innermos
 that line.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """What the build of a local package may leave in its folder. Pure."""
 
-from __future__ import annotations
-
 import re
 
 BUILD_FOLDERS = ("build", "target", "__pycache__")

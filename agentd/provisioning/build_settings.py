@@ -4,8 +4,6 @@ Packages that come from the mirror of a host are installed outside of the projec
 must not apply to them. These settings still do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

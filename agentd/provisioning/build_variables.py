@@ -5,8 +5,6 @@ line of the requirements refers, such as `TOKEN` in `https://${TOKEN}@example.or
 latter are passed with `_PREFIX` before their names, and the line is rewritten to match.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from urllib.parse import quote, unquote

@@ -5,8 +5,6 @@ wait for each other on a file lock. The kernel releases the lock when its holder
 of the lock may delete what a dead builder left behind.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -4,8 +4,6 @@ Executors read these files whenever they start, so comparing digests shows wheth
 the same code. Only code counts: data, logs and settings change while a processor runs.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import stat
@@ -185,5 +183,5 @@ def _digest(path: str, status: os.stat_result) -> str:
 def _stat(path: Path) -> os.stat_result | None:
     try:
         return path.stat()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None

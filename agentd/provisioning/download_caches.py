@@ -4,8 +4,6 @@ The agent removes them like unused environments, which it must not do with the c
 tools have for a user. A cache that the host has chosen for a tool is used, and left alone.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Validation of git addresses and refs before git receives them, with credentials split off."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from urllib.parse import unquote, urlsplit

@@ -3,8 +3,6 @@
 Without that, the tool that is not configured would take a public package in place of a private one.
 """
 
-from __future__ import annotations
-
 import configparser
 import os
 import re
@@ -232,7 +230,7 @@ def _pip_settings(variables: Mapping[str, str]) -> dict[str, str]:
     for file in _pip_files(variables):
         try:
             parser.read(file, encoding="utf-8")
-        except (configparser.Error, UnicodeError):
+        except configparser.Error, UnicodeError:
             # The message of the error repeats the line, which may contain a password.
             raise BuildFailed(f"{file} is invalid", remedy="check it: pip config list") from None
     settings = [

@@ -4,8 +4,6 @@ A `Site` is where the tools (uv, pip, Poetry) run: on this host, or in a contain
 `site` of `_mask_origins` is the folder `site-packages` instead.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Mapping, Sequence

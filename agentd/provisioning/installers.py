@@ -3,8 +3,6 @@
 A tool that is missing, or whose version does not fit, is installed from the index of the host.
 """
 
-from __future__ import annotations
-
 import hashlib
 import importlib.util
 import re

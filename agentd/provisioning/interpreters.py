@@ -1,7 +1,5 @@
 """Find an interpreter of the version that a processor needs. None is downloaded."""
 
-from __future__ import annotations
-
 import glob
 import os
 import re
@@ -108,6 +106,6 @@ def _probe(program: str) -> Interpreter | None:
         )
         version, path = done.stdout.splitlines()
         interpreter = Interpreter(tuple(map(int, version.split()[1:])), path)
-    except (OSError, ValueError, subprocess.SubprocessError):
+    except OSError, ValueError, subprocess.SubprocessError:
         return None
     return interpreter if interpreter.version >= OLDEST_PYTHON else None

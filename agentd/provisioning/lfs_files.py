@@ -1,7 +1,5 @@
 """Replace the pointers of Git LFS in a checkout with their files, and find those in packages."""
 
-from __future__ import annotations
-
 import csv
 import hashlib
 import json

@@ -5,8 +5,6 @@ installer would search an index for one that another package requires. So the in
 wheel with the name, version and dependencies, but no code. `site` is the folder `site-packages`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -5,8 +5,6 @@ and runs no hooks or helpers. A password goes to git through its environment, ne
 command line.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -5,8 +5,6 @@ change with everything that affects the installed packages, or an outdated envir
 and with nothing else, or each edit of the code installs them again.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Iterator, Sequence

@@ -11,8 +11,6 @@ packages are left out of the tool's installation:
   that are built without isolation follow afterwards.
 """
 
-from __future__ import annotations
-
 import json
 import posixpath
 import re

@@ -3,8 +3,6 @@
 A host has one bare mirror per repository; a commit is checked out once for each network.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -206,7 +204,7 @@ class _SubmoduleWriter:
             path = prefix + submodule.path
             try:
                 self._write_below(submodule, url, folder, path)
-            except (SourceRefused, _SubmoduleFailed):
+            except SourceRefused, _SubmoduleFailed:
                 raise
             except BuildFailed as error:
                 message = self._log.redact(f"submodule {path} cannot be fetched: {error.message}")

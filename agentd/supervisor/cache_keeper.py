@@ -1,7 +1,5 @@
 """Looks after the cache of this host for one agent: its claims, its size and its free space."""
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import re

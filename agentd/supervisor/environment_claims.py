@@ -6,8 +6,6 @@ many releases. The claims of a removed deployment stay while its processor runs 
 after a stop, for at most a week.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 

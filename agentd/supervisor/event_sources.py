@@ -1,7 +1,5 @@
 """Threads that wait for signals, exits and builds, and put them into the daemon's queue."""
 
-from __future__ import annotations
-
 import select
 import signal
 import threading

@@ -8,8 +8,6 @@ One thread runs the jobs in `_work`, and sets `_subscription` before the first. 
 in a thread of the broker, where it must not block.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Forks workers from a process that has imported their modules; see `worker/preloaded.py`."""
 
-from __future__ import annotations
-
 import logging
 import secrets
 import socket

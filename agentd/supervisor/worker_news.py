@@ -1,7 +1,5 @@
 """Finds the workers that a change concerns, so that no other is woken for it."""
 
-from __future__ import annotations
-
 from agentd.machine.inputs import AssignmentsRead, Key
 from flowctl.model.cluster.placement import Assignment
 

@@ -9,8 +9,6 @@ the worker left. A file `.bell` is a named pipe by which agent and worker wake e
 README of agentd lists all files.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import secrets

@@ -4,8 +4,6 @@ An entry is written before its worker is started, with a token that the worker w
 again if its pid is known only then. So a worker can be found wherever the agent was killed.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Lock file that allows one agent per name and home; the kernel releases it on any exit."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from pathlib import Path

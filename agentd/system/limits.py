@@ -1,7 +1,5 @@
 """Limits of other processes."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import suppress
 

@@ -5,8 +5,6 @@ Portable builds, such as those of conda and uv, are compiled for old systems and
 can do.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 from functools import cache

@@ -1,7 +1,5 @@
 """Entry point of a worker: `python -m agentd.worker TOKEN ASSIGNMENT`."""
 
-from __future__ import annotations
-
 import gc
 import sys
 

@@ -4,8 +4,6 @@ While the agent watches the database (see `agentd.lookout`), `is_resting` is tru
 reads the database only when the agent wakes it.
 """
 
-from __future__ import annotations
-
 from math import inf
 from pathlib import Path
 

@@ -6,8 +6,6 @@ worker's calls, and follows cancellations.
 Runs in the committer's thread, so that a worker needs only one database connection.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Sequence
 from datetime import timedelta

@@ -5,8 +5,6 @@ worker then copies them into the database, and responds with a `ReceivedReport`.
 needs none of this.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 

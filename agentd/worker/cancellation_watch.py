@@ -4,8 +4,6 @@ Cancellations are numbered. The worker records the number (`position`) up to whi
 them, and `flowctl cancel` waits for that record.
 """
 
-from __future__ import annotations
-
 import os
 import random
 from collections.abc import Callable, Sequence

@@ -3,8 +3,6 @@
 A worker does so only if its executors have reported such commands.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

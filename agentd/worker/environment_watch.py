@@ -1,7 +1,5 @@
 """Keeps calls from failing for good because their environment was deleted from the cache."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from math import inf

@@ -4,8 +4,6 @@ Its agent then watches the queues, and starts a new worker for the next message
 (`machine/idle_deployments.py`).
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """How other threads and the agent reach the worker's main thread: with work, or a wake-up."""
 
-from __future__ import annotations
-
 import os
 import selectors
 from collections import deque

@@ -5,8 +5,6 @@ the worker has checked such a queue, a dead letter for the queue stays in the ou
 stays unacknowledged (`commit/outputs.py`).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 

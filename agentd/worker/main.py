@@ -1,7 +1,5 @@
 """Main function of a worker."""
 
-from __future__ import annotations
-
 import ctypes
 import gc
 import logging

@@ -1,7 +1,5 @@
 """Applies the decision of `intake/prefetch.py` to the lanes of a worker."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 from math import inf

@@ -9,8 +9,6 @@ socket that came with the request, and exits if the agent closes it instead; a s
 what it can until then. The process ends with the agent; workers that have begun do not.
 """
 
-from __future__ import annotations
-
 import ctypes
 import gc
 import logging

@@ -1,7 +1,5 @@
 """How a worker ends: after its running calls, however long they take, unless it cuts them short."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from math import inf
 

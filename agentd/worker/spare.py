@@ -5,8 +5,6 @@ finds open connections. `is_waiting` returns False once the agent has named a de
 dismissed the worker.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

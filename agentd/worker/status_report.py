@@ -3,8 +3,6 @@
 The file is written when the status changes, and otherwise every `REPEAT` seconds as a heartbeat.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 from collections.abc import Iterable, Sequence

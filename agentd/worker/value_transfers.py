@@ -10,8 +10,6 @@ an underscore run in the main thread. Threads do the transfers, and report back 
 - Outputs: the `pass_on` methods copy their values to the store, and then call `then`.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections import deque
@@ -228,7 +226,7 @@ class ValueTransfers:
             for _ in poll(_RETRIES, stop=stop or self._stopping):
                 try:
                     return act(self._folder(), argument)
-                except (NotFound, Malformed, TooLarge):
+                except NotFound, Malformed, TooLarge:
                     raise
                 except (FlowError, OSError) as error:
                     why = filter(None, (str(error), getattr(error, "remedy", "")))

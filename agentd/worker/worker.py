@@ -6,8 +6,6 @@ A call passes `_receive`, `_admit`, an executor, `_commit` and `_release`, in th
 `_executors` is the same object as `_stable`, or as `_sides` while a canary has executors.
 """
 
-from __future__ import annotations
-
 import logging
 import selectors
 from collections.abc import Collection, Sequence

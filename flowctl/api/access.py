@@ -1,7 +1,5 @@
 """The checks of every request: the limit of parallel requests, its token and its body size."""
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The routes of the API, and what applies to every request."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from collections import Counter

@@ -3,8 +3,6 @@
 Only POST decides; mail scanners open links.
 """
 
-from __future__ import annotations
-
 import asyncio
 from html import escape
 from urllib.parse import parse_qs
@@ -115,7 +113,7 @@ class ApprovalHandlers:
             await asyncio.to_thread(
                 approvals.decide_by_link, control, token, verdict, name, comment
             )
-        except (NotFound, Refused):
+        except NotFound, Refused:
             return _page(
                 "Link not valid", "<p>It was used, has expired, or is incomplete.</p>", 410
             )

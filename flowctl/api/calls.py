@@ -5,8 +5,6 @@ network of the token, and so checks only its role; `control.limit_to(token)` hid
 other networks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Sequence
@@ -183,7 +181,7 @@ class CallHandlers:
         has_input = bool(body) or payloads[0].body != b"null"
         try:
             self._check(socket := find(), payloads, kind, has_input=has_input)
-        except (InvalidInput, RejectedInput):
+        except InvalidInput, RejectedInput:
             self._session.forget()  # workers report a changed function without a new revision
             self._check(socket := find(), payloads, kind, has_input=has_input)
         return socket, payloads

@@ -1,7 +1,5 @@
 """The operations that every installation has, for the description of the API. Pure."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any
 

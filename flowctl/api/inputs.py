@@ -4,8 +4,6 @@ An input is one `Payload` with an empty `argument`, or with `?named` one for eac
 Likewise, the empty key among the values and schemas of a socket stands for the whole input.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

@@ -8,8 +8,6 @@ The schemas are not only documentation: `inputs.py` refuses requests by `require
 `takes_text`.
 """
 
-from __future__ import annotations
-
 import ast
 import json
 import re
@@ -328,7 +326,7 @@ def _source_schemas(source: str) -> tuple[dict[str, Schema], Schema]:
     """
     try:
         function = ast.parse(source).body[0]
-    except (SyntaxError, IndexError, ValueError, RecursionError):
+    except SyntaxError, IndexError, ValueError, RecursionError:
         return {}, {}
     if not isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef):
         return {}, {}

@@ -1,7 +1,5 @@
 """Errors as `application/problem+json` (RFC 9457), with the texts and exit codes of the CLI."""
 
-from __future__ import annotations
-
 from http import HTTPStatus
 
 from msgspec import json

@@ -3,8 +3,6 @@
 The documents are the same as those of `flowctl ls`, `show`, `queue peek` and `logs`.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from dataclasses import replace

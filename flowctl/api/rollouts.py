@@ -1,7 +1,5 @@
 """Promotes and withdraws canaries."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 

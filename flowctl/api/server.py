@@ -1,7 +1,5 @@
 """Runs the API until SIGTERM or Ctrl-C."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import threading

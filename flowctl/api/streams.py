@@ -5,8 +5,6 @@ which is a position in the events of the cluster. A line that begins with `:` is
 only keeps the connection open.
 """
 
-from __future__ import annotations
-
 import asyncio
 from base64 import b64encode
 from collections.abc import AsyncIterator, Callable, Sequence

@@ -6,8 +6,6 @@ A request of another service, such as GitHub, becomes a call. A request that onl
 address makes no call.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 from contextlib import suppress

@@ -4,8 +4,6 @@ The tasks of one processor become a `Member`, as the methods of a decorated clas
 to write a network in Python share `network_values`, which turns members into a recipe.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable, Mapping

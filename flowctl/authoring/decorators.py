@@ -1,7 +1,5 @@
 """The decorators, which set an attribute and return the decorated object."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, TypeVar, Unpack, overload

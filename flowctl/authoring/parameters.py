@@ -1,7 +1,5 @@
 """The parameters of the tasks of an `App`, as its workers will report them."""
 
-from __future__ import annotations
-
 from inspect import Parameter
 
 from flowctl.model.networks.flow import Argument

@@ -1,7 +1,5 @@
 """The files and lines at which the parts of an `App` are declared."""
 
-from __future__ import annotations
-
 import inspect
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A result for selected plugs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Generic, NamedTuple, Protocol, TypeVar
 

@@ -3,8 +3,6 @@
 In doubt a value fits, so that every finding is a mistake.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from math import inf

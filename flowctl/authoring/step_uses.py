@@ -3,8 +3,6 @@
 The composition itself exists only when the function runs, which a plan must not cause.
 """
 
-from __future__ import annotations
-
 import ast
 import inspect
 from collections.abc import Callable, Iterator
@@ -26,7 +24,7 @@ def is_step_of(step: object, function: Callable[..., Any]) -> bool:
     try:
         tree = ast.parse(dedent(inspect.getsource(function)))
         names = {**function.__globals__, **inspect.getclosurevars(function).nonlocals}
-    except (OSError, TypeError, ValueError, SyntaxError, AttributeError):  # it has no source
+    except OSError, TypeError, ValueError, SyntaxError, AttributeError:  # it has no source
         return False
     return any(_value(part, names) is step for node in ast.walk(tree) for part in _steps(node))
 

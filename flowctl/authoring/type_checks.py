@@ -5,8 +5,6 @@ They are warnings, because an app may work although some values would not fit.
 The paths name fields of the input of a task, such as `order.customer` in `limit.by`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from inspect import Parameter

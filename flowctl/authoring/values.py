@@ -4,8 +4,6 @@ The decorators leave a `Mark` on each class and function. The marks of a process
 a `Member`, and `network_values` turns the members into a recipe. An `App` shares that last step.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping

@@ -5,8 +5,6 @@ task's environment. So whatever the client needs from `flowctl.portable`, and th
 lacks, must be in a module of its own.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 from pathlib import Path
 

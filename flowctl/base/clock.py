@@ -5,8 +5,6 @@ It also holds the deadline of the current operation: code with a timeout runs th
 operation waits for a server that has been unreachable for a while.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from contextvars import ContextVar

@@ -5,8 +5,6 @@ type. Another thread that uses the type meanwhile crashes the process. So each t
 under a lock first.
 """
 
-from __future__ import annotations
-
 from itertools import accumulate
 from typing import Any, TypeVar
 

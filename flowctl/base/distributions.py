@@ -1,7 +1,5 @@
 """The two distributions of flowctl, which have the same files and differ in their dependencies."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

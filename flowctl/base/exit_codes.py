@@ -1,7 +1,5 @@
 """Exit codes, their meanings, and the code of each error class."""
 
-from __future__ import annotations
-
 from flowctl import errors
 
 OK = 0

@@ -5,8 +5,6 @@ point; `worker.acked:kill:5` at the fifth time; `worker.acked:kill:5:/tmp/done` 
 process that can create that file. Without the variable, a point costs one comparison.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 

@@ -14,8 +14,6 @@ ID. Python itself can hang in such a child if another thread waited for the inte
 fork.
 """
 
-from __future__ import annotations
-
 import logging  # noqa: F401 - its fork hooks must be registered first, because ours may log
 import os
 import sys

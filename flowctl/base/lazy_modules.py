@@ -6,8 +6,6 @@ So a program pays only for the code that it runs, while imports stay at the top 
 checkers and import rules see them.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Regular expressions compiled at their first use, for modules that every command imports."""
 
-from __future__ import annotations
-
 import re
 from typing import Any, cast
 

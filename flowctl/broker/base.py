@@ -8,8 +8,6 @@ As in RabbitMQ, a message counts as `ready` while it waits in its queue. `README
 file describes the queues, replies and offers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Creates the broker for a URL; its implementation is imported only when needed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import cast

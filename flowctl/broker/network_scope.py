@@ -1,7 +1,5 @@
 """Limits a broker to the queues of some networks, for users who have rights in these only."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 

@@ -5,8 +5,6 @@ here. A field without an AMQP property has the header `x-fc-FIELD`, unless it ha
 Texts, flags and whole numbers are written unchanged, other types as JSON.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import partial

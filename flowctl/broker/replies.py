@@ -5,8 +5,6 @@ The body is the result with its content type, or the failure as JSON, so any AMQ
 authoritative.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from flowctl.base import decoding
@@ -61,7 +59,7 @@ def read_reply(message: Message) -> Answer | None:
             else:
                 failure = _FAILURE.decode(message.body)
         times = _TIMES.decode(message.extra[TIMES]) if TIMES in message.extra else None
-    except (KeyError, ValueError, msgspec.DecodeError):
+    except KeyError, ValueError, msgspec.DecodeError:
         return None
 
     return Answer(

@@ -4,8 +4,6 @@ It reads the database of flowctl's settings. `portable/celery/entries.py` descri
 it stores beside the records of calls, and `portable/celery/states.py` interprets both.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Any

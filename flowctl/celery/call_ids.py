@@ -6,8 +6,6 @@ other task ID, the database notes the send, and returns a call ID that is not in
 the first send of a UUID gets its digits as the call ID, and the second gets a random ID.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from collections.abc import Sequence

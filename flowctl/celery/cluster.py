@@ -1,7 +1,5 @@
 """The connection of a process to its cluster, for Celery applications."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from flowctl.client.applications import ApplicationCluster

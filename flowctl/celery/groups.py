@@ -4,8 +4,6 @@ Celery holds one connection of its pool while it sends a group. A thread publish
 so nothing is held back, and the release of the connection waits until all is durable.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from itertools import groupby

@@ -1,7 +1,5 @@
 """Reports the tasks that senders publish over a connection with another transport."""
 
-from __future__ import annotations
-
 import logging
 import os
 from typing import Any

@@ -3,8 +3,6 @@
 Applications and `retry_policy` expect its error class.
 """
 
-from __future__ import annotations
-
 from typing import NoReturn
 
 from kombu.exceptions import OperationalError

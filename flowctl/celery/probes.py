@@ -1,7 +1,5 @@
 """Checks the servers of the cluster, for health checks and between the attempts of a send."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import suppress
 from itertools import islice

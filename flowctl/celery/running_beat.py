@@ -1,7 +1,5 @@
 """Keeps a `celery beat` that still runs from sending what flowctl's schedules send already."""
 
-from __future__ import annotations
-
 import logging
 from functools import cache
 from typing import Any

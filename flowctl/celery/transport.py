@@ -9,8 +9,6 @@ After `Unconfirmed`, kombu connects again and repeats the send. Two attributes o
   that send is repeated, connecting fails until the server answers again.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Iterator

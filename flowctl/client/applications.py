@@ -12,8 +12,6 @@ sending task, and empty outside of tasks. Workers report the `app_name` of their
 have loaded the application; a choice that needs this name waits for it.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 from abc import ABC, abstractmethod

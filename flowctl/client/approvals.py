@@ -1,7 +1,5 @@
 """Lists and decides the calls of an approval that an `App` declares."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import Any

@@ -1,7 +1,5 @@
 """Sends the composition of tasks as a canvas."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Warns a program that a list which it has read is not complete."""
 
-from __future__ import annotations
-
 import logging
 from typing import TypeVar
 

@@ -1,7 +1,5 @@
 """Sends the tasks of `django.tasks` to the configured cluster, and reads their states."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from flowctl.base.clock import within

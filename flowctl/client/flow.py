@@ -1,7 +1,5 @@
 """A network as a Python object, whose attributes are its processors."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Collection, Iterable, Mapping
 from datetime import datetime, timedelta

@@ -3,8 +3,6 @@
 A handle only needs the ID of the call; `Flow.handle` returns one in any process.
 """
 
-from __future__ import annotations
-
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field

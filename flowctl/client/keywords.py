@@ -5,8 +5,6 @@ goes to the function only if that cannot run without it. With `def read(key)`, `
 passes an argument. With `def read(key="")`, it sets the idempotency key, and warns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """Run a recipe in this process, without daemons, for programs and tests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass

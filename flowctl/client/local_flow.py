@@ -6,8 +6,6 @@ moves ahead instead of waiting; `skipped` is the number of seconds that it has m
 
 # ruff: noqa: SLF001 - its handles and its dispatcher are parts of LocalFlow
 
-from __future__ import annotations
-
 import dataclasses
 import os
 import sys

@@ -1,7 +1,5 @@
 """Chooses the schedules that fire in a local flow."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection
 from itertools import chain

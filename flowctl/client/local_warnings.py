@@ -1,7 +1,5 @@
 """Warnings of flows that run in the process of a test."""
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import Iterable
 

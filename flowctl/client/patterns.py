@@ -13,8 +13,6 @@ program that sent it ends, and its result is fetched like that of any call.
 They correspond to `chain`, `group`, `chord` and `chunks` of Celery.
 """
 
-from __future__ import annotations
-
 import json
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The rollout of a canary as a Python object."""
 
-from __future__ import annotations
-
 from flowctl.client.session import ClientSession
 from flowctl.client.values import Duration, timeout_seconds
 from flowctl.model.cluster.evidence import Sides

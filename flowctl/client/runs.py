@@ -1,7 +1,5 @@
 """Finds, cancels and deletes the runs of an `App`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import replace

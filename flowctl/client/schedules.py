@@ -1,7 +1,5 @@
 """Saves, lists, pauses and deletes the run-time schedules of an `App`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, suppress
 from datetime import datetime

@@ -9,8 +9,6 @@ two places, for two purposes:
   all sockets of its network, so that a send to any of them works in an outage.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial

@@ -1,7 +1,5 @@
 """Sockets as functions: call one and wait for the result, or send to it without waiting."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

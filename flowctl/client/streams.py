@@ -4,8 +4,6 @@ The outcome of each call arrives as a reply over the broker. A reply can be lost
 also read from the database while the next one is missing.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from itertools import islice

@@ -1,7 +1,5 @@
 """Sends the calls of an `App` to its cluster; the connections are opened at the first call."""
 
-from __future__ import annotations
-
 import atexit
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, nullcontext

@@ -1,7 +1,5 @@
 """Runs the blocking steps of async methods, without making every sender import asyncio."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import ParamSpec, TypeVar
 

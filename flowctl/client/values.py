@@ -7,8 +7,6 @@ of a value. Values that JSON would change are refused.
 A duration is seconds, text, a `timedelta`, or the `datetime` of its end.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from datetime import datetime, timedelta

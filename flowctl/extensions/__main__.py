@@ -3,8 +3,6 @@
 It writes one `Reply` when the function is imported, and one for each line of input.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import sys

@@ -1,7 +1,5 @@
 """The kinds of extensions: their entry points, inputs, built-in ones, and checks of results."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple

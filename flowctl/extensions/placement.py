@@ -1,7 +1,5 @@
 """The input of placement strategies, and the built-in ones. Pure."""
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable, Mapping
 

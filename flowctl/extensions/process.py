@@ -4,8 +4,6 @@
 request.
 """
 
-from __future__ import annotations
-
 import os
 import select
 import signal

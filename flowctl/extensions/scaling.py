@@ -1,7 +1,5 @@
 """The input of scaling policies, and the built-in ones. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from math import ceil
 

@@ -14,8 +14,6 @@ all are `str`. Text from a user, a row or the broker gets its type where it is r
 Names of networks, processors and sockets contain neither dots nor slashes.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NewType, TypeAlias, TypeGuard
 
 SocketName = NewType("SocketName", str)

@@ -4,8 +4,6 @@ Every read that may stop before the end of its source returns its rows with its 
 interface reports them in one place, and adds how its user gets the rest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Generic, Literal, NamedTuple, TypeVar
 

@@ -6,8 +6,6 @@
     timeout: Annotated[float, RecipeKey("Time limit of a call."), CommandOption()] = 0.0
 """
 
-from __future__ import annotations
-
 from functools import cache
 from types import UnionType
 from typing import Annotated, Any, get_args, get_origin

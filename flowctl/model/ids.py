@@ -9,8 +9,6 @@ times as much.
 cancellations. The key of a cancelled run is its ID.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 from typing import NewType

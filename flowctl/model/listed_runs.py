@@ -1,7 +1,5 @@
 """A row of the listing of runs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from flowctl.model.calls.calls import Call

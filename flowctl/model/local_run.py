@@ -1,7 +1,5 @@
 """The protocol between `flowctl run --local` and the process that runs the flow."""
 
-from __future__ import annotations
-
 from typing import TypeVar
 
 import msgspec

@@ -4,8 +4,6 @@ Users write `requested_status` (a `Desired`), daemons write `status`. Daemons co
 periodically, so nothing depends on a notification.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 

@@ -1,7 +1,5 @@
 """Summaries of objects, which services compute and views format."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Keys with an older name: recipes, options, columns and JSON documents accept or carry both."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Sums of slots, memory and GPUs, to compare what executors need with what an agent offers."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from flowctl.model.cluster.fleet import Agent

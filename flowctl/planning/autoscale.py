@@ -4,8 +4,6 @@ It is increased at once, and decreased only after a whole cool-down without high
 the maximum needed within it. So a load that alternates quickly causes a single increase.
 """
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from flowctl.model.networks.limits import Scale

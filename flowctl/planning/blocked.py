@@ -1,7 +1,5 @@
 """Why a processor cannot reach its desired state until a person acts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 

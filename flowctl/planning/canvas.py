@@ -6,8 +6,6 @@ The only state stored elsewhere is how many values of a list have arrived, and t
 guard holds while its handler runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 
@@ -232,7 +230,7 @@ def _inputs_of_children(node: Node, value: Value) -> list[Value] | Failure:
 
     try:
         items = _ITEMS.decode(value.body if value.content_type == JSON else b"")
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return Failure(type="segment", message="only a list can be divided into chunks")
     chunk_starts = range(0, len(items), node.size)
     return [

@@ -5,8 +5,6 @@ its own `Link`s: to the first steps of the composition that it has returned, or 
 that receive its outcome. These may be in an outer canvas.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 from flowctl.model.addresses import SocketReference, resolve_reference

@@ -5,8 +5,6 @@ the commit that sends the messages. The two differ when the end of one canvas co
 another canvas.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field

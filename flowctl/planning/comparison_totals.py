@@ -7,8 +7,6 @@ kind of change that varies often enough is ignored in all calls, as noise. The f
 whole result.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 from math import sqrt

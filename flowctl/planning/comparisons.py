@@ -21,8 +21,6 @@ of the whole run follow when it has ended, and show a fault in the last round of
 item of a map.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable
 from hashlib import blake2b
 from math import log1p

@@ -4,8 +4,6 @@ The task is like one whose function has this outcome, except that it has no dead
 steps have them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 

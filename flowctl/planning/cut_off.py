@@ -7,8 +7,6 @@ The scheduler counts a stalled agent as cut off after a grace period, and an unh
 on an altered snapshot.
 """
 
-from __future__ import annotations
-
 from collections.abc import Set
 
 from msgspec.structs import replace

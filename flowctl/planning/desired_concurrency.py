@@ -1,7 +1,5 @@
 """The desired concurrency of a processor, and the agents it may run on."""
 
-from __future__ import annotations
-
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.networks.flow import Processor, ProcessorSpec
 from flowctl.model.networks.limits import Scale

@@ -1,7 +1,5 @@
 """The findings about extensions: faulty ones, and failing health checks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from flowctl.base.text.formatting import first_of

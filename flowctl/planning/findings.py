@@ -5,8 +5,6 @@ Services and the scheduler read the objects; `features/monitoring/services/check
 checks.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta

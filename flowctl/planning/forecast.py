@@ -1,7 +1,5 @@
 """Runs the planner to its end on a fleet whose executors start and end at once, for `plan`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from typing import NamedTuple

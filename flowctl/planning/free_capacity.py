@@ -7,8 +7,6 @@ The built-in strategies choose the emptiest agents, or with `packs` the fullest.
 these from a heap, and `take` puts them back with what they then have free.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable, Mapping
 from operator import itemgetter

@@ -4,8 +4,6 @@ The scheduler computes `health` and stores it with the processor; `progress` rea
 Deployments that are being removed do not count as active.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Who uses the agents that a processor without room could run on, in one clause."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from functools import cached_property
 

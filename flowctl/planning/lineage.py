@@ -5,8 +5,6 @@ selected calls. A call follows from its parent, from the values that its join to
 steps of its canvas that ended before it was sent.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 

@@ -5,8 +5,6 @@ other hosts do not matter, and a new leader gives every agent a full grace perio
 not wait for that: see `with_overdue`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """The findings about what the workers of hosts use: too much memory, or all cores of one host."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 

@@ -3,8 +3,6 @@
 Due times in the past are backfilled on request or by `catchup: all`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ and 5 for customer A, of which 1 has started, a call of B gets 2. `state/calls/p
 both. Times are microseconds.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 from zlib import crc32
 

@@ -6,8 +6,6 @@ is that of one branch of a list, or of a call that a step has only sent. No valu
 with several, such as a map over customers.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from datetime import timedelta

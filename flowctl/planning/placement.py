@@ -9,8 +9,6 @@ each other deployment; `leave`, `shrink`, `evict` and `grow` change it in this o
 returns the differences.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from functools import partial

@@ -4,8 +4,6 @@ Only departures are recorded, as calls. Arrivals are the departures plus the gro
 All rates are in messages per second.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Why agents refuse a processor because of its user, in one clause."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from flowctl.base.text.formatting import first_of

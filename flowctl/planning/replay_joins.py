@@ -6,8 +6,6 @@ With `by` a field, the join stays incomplete. Without `by`, it would take the `s
 run. A join with `latest` needs nothing.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto

@@ -1,7 +1,5 @@
 """The state of a rollout in numbers and words, the same for commands, alerts and the cockpit."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from datetime import datetime
 

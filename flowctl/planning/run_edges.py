@@ -5,8 +5,6 @@ of the one before. A pipeline has a stage for each child, and a list has one. Th
 of a returned composition has no record (`model/calls/returned_patterns.py`).
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

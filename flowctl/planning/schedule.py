@@ -7,8 +7,6 @@ skipped by a clock change is due right after the gap, one that occurs twice is d
 `every` count from it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, timedelta, tzinfo
 from itertools import groupby, islice, takewhile

@@ -1,7 +1,5 @@
 """The reason why a processor lacks slots, memory or GPUs, in one clause."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from msgspec import structs

@@ -5,8 +5,6 @@ their traits, through the groups below, and never name a single one. So a new me
 reaches all of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from enum import Enum, auto
 

@@ -4,8 +4,6 @@ A tag belongs to its run, but one call has received it. A task that sends a call
 makes one run with the tags of all these orders.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 

@@ -7,8 +7,6 @@ The same code ends a value after the timeout of its join (`timed_out`), and a fa
 user deletes (`given_up`). `model/calls/failed_tickets.py` decides what the collectors get.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 

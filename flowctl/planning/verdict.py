@@ -12,8 +12,6 @@ A socket that only the canary has is called new. It has no calls to be compared 
 outcomes are judged by fixed shares.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from math import exp, log, log1p

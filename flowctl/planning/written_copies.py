@@ -1,7 +1,5 @@
 """The findings about checkouts into which tasks have written."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from flowctl.base.text.formatting import plural

@@ -10,8 +10,6 @@ the change. Writing an entry also checks locks: the store refuses it if another 
 one of its `objects`. Daemons have no `control.author`, and most of their changes have no entry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import TypeVar
 

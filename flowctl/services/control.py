@@ -9,8 +9,6 @@ account at Postgres and RabbitMQ, which these servers enforce too. The `may_...`
 both, and raise `Denied` instead of returning False.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ A request is a row in the database, which the daemons read, and to which they ad
 It expires after its lifetime, also if its sender has died.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from datetime import timedelta
 from typing import Generic, Protocol, Self, TypeVar

@@ -1,7 +1,5 @@
 """Delete objects: find one, plan what goes with it, and carry that out after a confirmation."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

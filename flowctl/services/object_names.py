@@ -3,8 +3,6 @@
 In an environment, `scope` turns the name of a network into that of its copy.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 

@@ -4,8 +4,6 @@ The command line and the cockpit look operations up here. Modules that only some
 imported when these run, so that `flowctl scale` starts quickly.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import IntEnum

@@ -5,8 +5,6 @@ of later sends fail at once, and each has a fallback. Only a step inside of `nee
 for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Generic, TypeVar

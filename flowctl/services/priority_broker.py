@@ -6,8 +6,6 @@ Such a queue is created for its first message. All who use a `Control` see these
 in the order of their priorities. Only consumers name them, and have a separate prefetch for each.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -6,8 +6,6 @@ RabbitMQ does not let most accounts read, move or declare queues (`context_of` i
 `is_requested`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any
 

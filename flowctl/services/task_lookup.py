@@ -1,7 +1,5 @@
 """Find a task by its short name, such as `price` for `tasks.price`, and explain a wrong name."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

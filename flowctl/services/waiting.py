@@ -1,7 +1,5 @@
 """Waits for a condition, with a description of the current state."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Only a SQLite file needs the latter. Otherwise it keeps its size, and later records use the space.
 """
 
-from __future__ import annotations
-
 import shutil
 from contextlib import suppress
 from pathlib import Path

@@ -9,8 +9,6 @@ after which they cannot has the oldest schema version whose programs can in its 
 `0031_split_calls_needs_0030.sql`.
 """
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from pathlib import Path

@@ -4,8 +4,6 @@ Importing this module and opening a store is cheap: peewee, the driver and the c
 at the first query. The driver is loaded first, as it decides what peewee may import.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from importlib import import_module

@@ -1,7 +1,5 @@
 """The Textual application: settings, threads, keys and theme, which outlive views."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import sys

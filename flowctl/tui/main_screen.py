@@ -7,8 +7,6 @@ Objects such as `Navigation` and `CommandLine` run the actions that work in any 
 `Panel` (a box over the view) or the prompt is open, it gets the keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import Any

@@ -5,8 +5,6 @@ its scope, and the kinds of objects that it applies to. Users name the IDs in `k
 view adds its own actions with its method `actions`.
 """
 
-from __future__ import annotations
-
 from flowctl.features.editor.views.add_menu import AddMenu
 from flowctl.features.editor.views.code_editor import KINDS, CodeEditor
 from flowctl.features.editor.views.draft_copies import DraftCopies

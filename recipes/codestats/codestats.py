@@ -44,7 +44,7 @@ def measure(chunk):
         total["lines"] += text.count(b"\n")
         try:
             nodes = list(ast.walk(ast.parse(text)))
-        except (SyntaxError, ValueError):
+        except SyntaxError, ValueError:
             total["broken"] += 1  # test data of the library that is broken on purpose
             continue
         functions = [n for n in nodes if isinstance(n, (ast.FunctionDef, ast.AsyncFunctionDef))]

@@ -1,7 +1,5 @@
 """Lists documents and reads their passages; without an address, a local server offers Python's help texts."""
 
-from __future__ import annotations
-
 import functools
 import itertools
 import threading

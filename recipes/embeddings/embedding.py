@@ -1,7 +1,5 @@
 """Sentence embeddings with all-MiniLM-L6-v2, on the CPU."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Collects embedded passages in Arrow tables, and writes them as one Parquet file."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Records that this scheduler runs, so that users see a standby, and notice when it is missing."""
 
-from __future__ import annotations
-
 import logging
 import os
 import socket

@@ -4,8 +4,6 @@
 whether or not this one has noticed, because it depends only on the monotonic clock.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from datetime import datetime, timedelta

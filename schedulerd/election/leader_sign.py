@@ -3,8 +3,6 @@
 See `agentd/worker/intake/handover.py`. Nothing is sent to the queue; only its consumer counts.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 

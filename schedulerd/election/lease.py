@@ -4,8 +4,6 @@ Only the database determines whether a lease has expired; this module decides wh
 different hosts are never compared.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from enum import Enum
 

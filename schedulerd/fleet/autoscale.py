@@ -5,8 +5,6 @@ how far to follow the policy. The queues in `QuietQueues` count as empty while t
 idle, or its workers are free and have reported nothing since the last run.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import defaultdict
 from collections.abc import Sequence

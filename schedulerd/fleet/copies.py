@@ -4,8 +4,6 @@ That is so if the user who changed a network may not change those that use it, o
 release.
 """
 
-from __future__ import annotations
-
 import logging
 
 from flowctl.errors import Denied, NotFound, Refused, StateUnavailable

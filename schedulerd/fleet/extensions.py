@@ -5,8 +5,6 @@ instead, and the fault is recorded in the database. If one pass of the planner o
 exceeds `BUDGET`, the next pass skips the processors that were handled already.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 from collections.abc import Iterator, Mapping

@@ -6,8 +6,6 @@ without the broker, is stalled. After a grace period it counts as cut off, and i
 agents with room.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import defaultdict
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """One run of the planner: monitor agents, plan, place, record health."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Returns approvals, events and their waits to their queues after a decision or a timeout."""
 
-from __future__ import annotations
-
 from math import inf
 
 from flowctl.base.failpoints import reach

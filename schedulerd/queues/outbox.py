@@ -4,8 +4,6 @@ Each message is marked as a repeat, so that the receiver checks for duplicates. 
 returns claimed calls to their queues when their leases have expired.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta

@@ -4,8 +4,6 @@
 empty then and still is at the next check: meanwhile, workers have recorded what they had taken.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flowctl.model.addresses import QueueName

@@ -5,8 +5,6 @@ the outbox, or in a queue. RabbitMQ does not show what workers have received and
 the worker checks a timeout once more (`agentd/worker/commit/approvals.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container
 from datetime import datetime, timedelta
 

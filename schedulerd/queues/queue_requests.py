@@ -8,8 +8,6 @@ carries the request out again if that is harmless. For other requests it answers
 taken effect in part.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ A queue that exists with other arguments is recorded as `outdated` until `replac
 Of the queues in `QuietQueues`, only some are declared again in each period.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 import time
@@ -130,7 +128,7 @@ class QueueSync:
             return
         try:
             self._control.broker.declare(specs)
-        except (QueueMismatch, ForeignQueue):
+        except QueueMismatch, ForeignQueue:
             for spec in specs:
                 self._declare_one(spec, now)
         else:

@@ -17,8 +17,6 @@ have changed. While RabbitMQ lets a queue be read, users find it empty. So queue
 and not while one of them becomes shorter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field

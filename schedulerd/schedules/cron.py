@@ -8,8 +8,6 @@ recorded without a message.
 The leader reads only the schedules that are due, and keeps only the waiting due times in memory.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import defaultdict
 from collections.abc import Collection, Iterator

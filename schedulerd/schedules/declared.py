@@ -1,7 +1,5 @@
 """Copies the schedules that sockets declare into the table from which all schedules fire."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 

@@ -4,8 +4,6 @@ That is usually the last run of a schedule, but a retry can reopen any earlier r
 sends become due.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import datetime, timedelta
 

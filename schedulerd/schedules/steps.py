@@ -5,8 +5,6 @@
 ended (`plan_step`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 

@@ -3,8 +3,6 @@
 Commands of a line build on each other. Words in braces are replaced by the test.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from flowctl.base.exit_codes import CONFLICT, NOT_FOUND

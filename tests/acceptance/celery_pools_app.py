@@ -1,7 +1,5 @@
 """A Celery application for gevent or eventlet, which the variable PATCH chooses; without it, for processes."""
 
-from __future__ import annotations
-
 import os
 from importlib import import_module
 

@@ -1,7 +1,5 @@
 """A Celery application whose tasks use the features of senders and of workers."""
 
-from __future__ import annotations
-
 import os
 import threading
 import time

@@ -4,8 +4,6 @@ A process and a connection to Postgres for each command cost several times as mu
 Each command still has a new session and store; only the connection is reused, as behind a pooler.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Homes in which the command line is run, with and without daemons."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

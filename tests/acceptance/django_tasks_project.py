@@ -1,7 +1,5 @@
 """A project with `django.tasks`, and a program that checks them as a sender; PACKAGE is django.tasks or its backport."""
 
-from __future__ import annotations
-
 SETTINGS = """
 INSTALLED_APPS = ["orders"]
 TASKS = {"default": {"BACKEND": "flowctl.django.TaskBackend", "QUEUES": ["default", "mail"]}}

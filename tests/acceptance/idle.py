@@ -1,7 +1,5 @@
 """Waiting for idle processors, and for the spare worker that serves their next message."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import psutil

@@ -1,7 +1,5 @@
 """One network on a cluster: driven through the command line as a person does, watched through the state."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence

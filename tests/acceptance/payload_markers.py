@@ -4,8 +4,6 @@ Columns, routes and commands are discovered, so a new one is searched without be
 `planted_network.py` plants the marks, and `acceptance/test_guarded_access.py` says who may read which.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from base64 import b64encode

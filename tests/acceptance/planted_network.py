@@ -1,7 +1,5 @@
 """The network `vault`, which uses every feature, with the marks of `payload_markers.py` in all that is private."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A real terminal (tmux) in which a program runs: keys go in, the screen is read."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

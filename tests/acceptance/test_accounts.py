@@ -1,7 +1,5 @@
 """Accounts: RabbitMQ and Postgres enforce what each person may do, with and without flowctl."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import stat

@@ -1,7 +1,5 @@
 """What an administrator sees after a restoration, and new passwords for the daemons of `up`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path

@@ -3,8 +3,6 @@
 The rule is added to real workers and local runs by `sitecustomize`. Its failure names the way that the call took.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator
 

@@ -1,7 +1,5 @@
 """Alerts of a running cluster reach a mailbox, a chat and a socket, also if the scheduler is killed."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Agents that allow certain sources: nothing else is fetched or run, whatever a recipe or command says."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

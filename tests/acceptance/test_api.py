@@ -1,7 +1,5 @@
 """Programs use a cluster over HTTP, each with its own token."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from collections import Counter

@@ -1,7 +1,5 @@
 """The HTTP API under load: sockets change, the server is killed, and no request or accepted call is lost."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -95,7 +93,7 @@ def test_no_accepted_call_is_lost_when_the_server_is_killed(shop: Stage, token: 
             key = LATER | {"Idempotency-Key": str(number)}
             try:
                 answer = first("POST", STEP, token, json=number, headers=key)
-            except (requests.ConnectionError, requests.exceptions.ChunkedEncodingError):
+            except requests.ConnectionError, requests.exceptions.ChunkedEncodingError:
                 return accepted | {number: ""}  # also if it died within its response
             assert answer.status_code == 202, answer.text
             accepted[number] = answer.headers["location"]

@@ -1,7 +1,5 @@
 """Existing tools understand /openapi.json: a generator of clients, and schemathesis, which tests servers by it."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Approvals: with real daemons, in a browser, and in a local flow."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from collections.abc import Iterator

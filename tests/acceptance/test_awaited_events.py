@@ -1,7 +1,5 @@
 """Events with real daemons: the shell, HTTP, tokens and listings."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

@@ -1,7 +1,5 @@
 """Files of backups: what they contain, who can read them, and which ones are refused."""
 
-from __future__ import annotations
-
 import gzip
 import sqlite3
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 The processor may start one call per hour, so its worker holds the next message without starting it.
 """
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable, Iterator
 

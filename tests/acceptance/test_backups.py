@@ -3,8 +3,6 @@
 One network moves from cluster to cluster, between embedded and real servers in all directions.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from collections.abc import Iterator

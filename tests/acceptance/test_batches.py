@@ -1,7 +1,5 @@
 """Sockets with `batch`: the function gets lists, and each value remains a call."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

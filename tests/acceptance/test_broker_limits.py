@@ -1,7 +1,5 @@
 """What brokers and file systems limit or count on their own, against whole flows on one running cluster."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

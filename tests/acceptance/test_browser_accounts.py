@@ -1,7 +1,5 @@
 """People log in to the cockpit in a browser with their account, with which it then connects."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Calls record the version that ran them; commands select by version and by tag."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Canvases over real daemons: in Python, on the command line, in recipes, through failures and kills."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

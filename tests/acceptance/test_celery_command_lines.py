@@ -1,7 +1,5 @@
 """An application runs by the command lines of its launcher, as under one `celery worker`."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -3,8 +3,6 @@
 Each field that differs needs a row in `support_worker.FIELDS`, and each row a field that differs.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -4,8 +4,6 @@ An observation must be the same on both workers, and differ from that without th
 `CELERY_REQUIREMENT`, such as `celery==5.3.0`, selects another release than the installed one.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

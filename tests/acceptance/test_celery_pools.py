@@ -1,7 +1,5 @@
 """Celery's pools on real daemons: greenlets, and processes that are replaced after some tasks."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections import Counter

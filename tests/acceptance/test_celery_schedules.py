@@ -1,7 +1,5 @@
 """The schedules of a real Celery application run on real daemons, and its sends appear in the graph."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Beat is forked from the import of a worker, and needs neither that worker nor its signals."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

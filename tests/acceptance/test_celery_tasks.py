@@ -1,7 +1,5 @@
 """The senders and the tasks of a real Celery application, on real daemons."""
 
-from __future__ import annotations
-
 import datetime
 import importlib
 import multiprocessing

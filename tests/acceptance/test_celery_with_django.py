@@ -1,7 +1,5 @@
 """Celery's tasks and those of `django.tasks` send each other, and read each other's results."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`--each` with inputs that stay open, are long, or contain a bad line."""
 
-from __future__ import annotations
-
 import json
 import select
 import subprocess

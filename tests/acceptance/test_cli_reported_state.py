@@ -1,7 +1,5 @@
 """What commands report of a real cluster is what it does."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

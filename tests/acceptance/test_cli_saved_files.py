@@ -1,7 +1,5 @@
 """Files for the command line as Windows saves them: UTF-16 with a mark, and CRLF."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.support.command import Command

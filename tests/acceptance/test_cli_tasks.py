@@ -1,7 +1,5 @@
 """Functions from the shell: their code, other code in its place, pipes through them, many hosts of one."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

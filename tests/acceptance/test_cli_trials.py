@@ -1,7 +1,5 @@
 """`flowctl try` shows what each call did, also with the input of a recorded call, and changes nothing."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

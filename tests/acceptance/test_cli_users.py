@@ -1,7 +1,5 @@
 """Accounts on one machine, and contexts that somebody else made."""
 
-from __future__ import annotations
-
 import json
 import stat
 

@@ -1,7 +1,5 @@
 """Sockets as functions over real daemons and workers."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

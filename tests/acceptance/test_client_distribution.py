@@ -1,7 +1,5 @@
 """flowctl-client in an empty environment: what it installs, sends and refuses."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """During an upgrade, the flowctl of a task's environment runs on the `flowctl.portable` of another release."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A recipe run without daemons from Python: what comes out, what fails, from any thread."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The cockpit as a person uses it: a real terminal (tmux), a real cluster."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections.abc import Iterator

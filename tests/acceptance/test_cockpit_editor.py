@@ -3,8 +3,6 @@
 For comparison, its recipe is typed and applied in a shell.
 """
 
-from __future__ import annotations
-
 import shlex
 import sys
 import time

@@ -1,7 +1,5 @@
 """A cockpit over real servers that go away and come back while somebody looks."""
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """What Django's `on_commit` sends leaves whatever becomes of the attempt; the record names all other sends."""
 
-from __future__ import annotations
-
 import json
 import sysconfig
 from pathlib import Path

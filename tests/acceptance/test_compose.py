@@ -1,7 +1,5 @@
 """The image of the Containerfile, and the cluster of compose.yaml, as the manual uses them."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

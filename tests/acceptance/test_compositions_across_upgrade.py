@@ -1,7 +1,5 @@
 """Compositions that 0.6.0 has left open, and senders of this and the previous release."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 ENGINE=docker runs the tests with a real docker, ENGINE=service with a service of podman.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

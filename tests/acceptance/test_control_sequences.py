@@ -1,7 +1,5 @@
 """Nothing that a message, an error or a print contains can control the terminal of who looks at it."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

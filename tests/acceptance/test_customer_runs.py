@@ -1,7 +1,5 @@
 """One customer's work on real daemons: a key starts again, and the customer is removed."""
 
-from __future__ import annotations
-
 import importlib
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Compositions and loops end although their calls go to full queues that depend on their senders."""
 
-from __future__ import annotations
-
 from contextlib import chdir
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Daemons with accounts of their own run flows: their roles include every right that they need."""
 
-from __future__ import annotations
-
 import copy
 import hmac
 import json

@@ -1,7 +1,5 @@
 """Daemons, workers and executors are killed or told what to do while work goes on; nothing is lost."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import signal

@@ -1,7 +1,5 @@
 """pdb and the debugger of an editor work in `run --local`, in `try` and in a test with `local_flow`."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Calls during the deletion of the cache, and the cache of a stopped processor."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

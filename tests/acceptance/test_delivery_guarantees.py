@@ -3,8 +3,6 @@
 One cluster for each broker, with a worker on each of two agents where a processor has two cpus.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """Django is set up without hooks, and calls succeed after a restart of its database."""
 
-from __future__ import annotations
-
 import json
 import sysconfig
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The project of docs/guides/django.md passes its tests, in a database whose connection can close."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The backend for `django.tasks`: Django 6 on the embedded pair, and the backport on the servers."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Planned operations wait for running calls; `--force` and the limit of a signal interrupt them."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.model.ids import CallId

@@ -1,7 +1,5 @@
 """Files behind a `path` source are edited while a processor serves: one version serves at a time."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Two networks use the same third one as a processor, over both brokers: each receives only its own results."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Two apps run as production and as a preview; on servers, an account for previews deploys these."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 import subprocess

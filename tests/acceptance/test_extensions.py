@@ -1,7 +1,5 @@
 """The package of the guide on real daemons, and scaling by the CPU use of real workers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Flows as a person builds them: joins, gathers, retries, dead letters, rates, programs, git."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections import Counter

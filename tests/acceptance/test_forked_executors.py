@@ -1,7 +1,5 @@
 """Forked executors on real daemons: hooks, timeouts, deploys, canaries, findings and a killed worker."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Running senders reach a task by its former names, and its keys stay valid."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """A full queue stops only the tasks that send to it, and its limit can be changed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import chdir
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The physics of a flow that really runs: its slow processor is named, with the cpus it needs."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

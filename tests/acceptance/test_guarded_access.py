@@ -1,7 +1,5 @@
 """All that is private is planted in a network, and searched for in all that lesser roles can read."""
 
-from __future__ import annotations
-
 import json
 from base64 import b64encode
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Executors that use more memory than their agent offers, with real daemons."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """New passwords and certificates on real hosts, with servers that require TLS and client certificates."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from collections.abc import Iterator

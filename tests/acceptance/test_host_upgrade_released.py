@@ -1,7 +1,5 @@
 """Hosts that the previous release installed are upgraded under load, and return from broken versions."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """flowctl is brought to a host over a real ssh server, serves there, is renewed and taken away."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -3,8 +3,6 @@
 One cluster for each pair of broker and database.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

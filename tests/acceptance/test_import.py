@@ -1,7 +1,5 @@
 """Networks that were written for PYFI: their recipes run the processors unchanged."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`flowctl report`, and `flowctl ui --report` in a real terminal of another user."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`flowctl init` and `flowctl dev`."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """A worker joins no values before it has loaded the code, which tells the required arguments."""
 
-from __future__ import annotations
-
 from contextlib import chdir
 
 import pytest

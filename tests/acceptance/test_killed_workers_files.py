@@ -1,7 +1,5 @@
 """The agent deletes the temporary files of the calls that were killed together with their worker."""
 
-from __future__ import annotations
-
 import json
 from contextlib import nullcontext
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Large values, arrays, tables and files travel by reference in every direction, unnoticed by the code."""
 
-from __future__ import annotations
-
 import io
 import json
 from collections.abc import Iterator

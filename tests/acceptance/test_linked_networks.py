@@ -1,7 +1,5 @@
 """Messages travel from one network into another and back, over both brokers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """A flow gives the same whether daemons run it or one process does, and that one can be debugged."""
 
-from __future__ import annotations
-
 import codecs
 import json
 import os

@@ -1,7 +1,5 @@
 """Local runs of processors whose code runs in containers."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

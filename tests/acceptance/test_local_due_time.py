@@ -1,7 +1,5 @@
 """A scheduled function has a due time in a local run, too."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

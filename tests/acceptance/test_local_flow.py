@@ -1,7 +1,5 @@
 """The pytest plugin, and flows in the process of a test."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Calls that take time use all executors, and a busy worker keeps no call from its queue."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from pathlib import Path

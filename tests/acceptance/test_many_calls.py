@@ -1,7 +1,5 @@
 """`calls_per_executor`: the calls of an app share one process and one slot."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import chdir

@@ -1,7 +1,5 @@
 """Monitoring of a running cluster: `/metrics` of `flowctl serve`, and traces of its calls."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """An upgrade under load: daemons, workers and commands of the previous release beside the present ones."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

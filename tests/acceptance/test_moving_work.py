@@ -1,7 +1,5 @@
 """Work leaves a drained agent and returns to it, over RabbitMQ and Postgres, while a ledger records each call."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections import Counter

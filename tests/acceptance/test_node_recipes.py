@@ -1,7 +1,5 @@
 """The recipes etl, sensors, mapreduce and canvas over both brokers."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import sqlite3

@@ -1,7 +1,5 @@
 """Routers, gates, data, schemas and sockets that wait for all their plugs, as a recipe has them."""
 
-from __future__ import annotations
-
 import contextlib
 import http.server
 import json

@@ -1,7 +1,5 @@
 """`db migrate` refuses real daemons and workers of old releases, until its advice has been followed."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

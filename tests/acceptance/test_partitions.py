@@ -1,7 +1,5 @@
 """Sockets with `limit`, `fair` and `debounce`, served by real workers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

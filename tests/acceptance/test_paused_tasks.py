@@ -1,7 +1,5 @@
 """One task is paused while the others of its processor continue."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

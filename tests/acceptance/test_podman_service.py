@@ -1,7 +1,5 @@
 """Processors in containers that a service of podman starts, as for agents under systemd."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Priorities decide which call starts next, and calls expire."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

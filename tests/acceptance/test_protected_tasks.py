@@ -1,7 +1,5 @@
 """`at_most_once` and `hide_input` on real daemons; `chaos/test_crash_windows.py` has the failpoints."""
 
-from __future__ import annotations
-
 import importlib
 import json
 import os

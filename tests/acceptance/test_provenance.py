@@ -1,7 +1,5 @@
 """What happened can be followed, and run once more: joins that wait, failures, replays, lifecycles."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import signal

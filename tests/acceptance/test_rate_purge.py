@@ -1,7 +1,5 @@
 """What waits for a rate limit stays in its queue: it can be seen there, and purged before it runs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The recipes that are shipped, run as their comments say, and what a run leaves behind: nothing."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

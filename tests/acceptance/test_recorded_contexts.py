@@ -1,7 +1,5 @@
 """`--from CALL` runs a recorded call again with its context."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Networks are stopped, renamed and copied while calls run and messages wait."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.model.calls.call_queries import CallFilter

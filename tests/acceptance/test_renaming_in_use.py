@@ -1,7 +1,5 @@
 """Sockets that other networks and gathers use are renamed while messages wait, on both brokers."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.acceptance.network_driver import STEPS, Stage, stage

@@ -1,7 +1,5 @@
 """Memory and GPUs that executors reserve, with real daemons and a program in the place of `nvidia-smi`."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

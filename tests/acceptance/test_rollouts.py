@@ -1,7 +1,5 @@
 """Verdicts on canaries, with real daemons."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Processors whose code runs as another user of the host; only root can start it."""
 
-from __future__ import annotations
-
 import json
 import os
 import pwd
@@ -63,7 +61,7 @@ def python_for(user: OsUser) -> tuple[str, dict[str, str]]:
     for python in (base, f"/usr/bin/python{version}"):
         try:
             check_access(user, [python])
-        except (Denied, OSError):
+        except Denied, OSError:
             continue
         packages = next(path for path in sys.path if path.endswith("site-packages"))
         return python, {"PYTHONPATH": f"{ROOT}{os.pathsep}{packages}"}

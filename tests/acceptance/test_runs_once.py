@@ -3,8 +3,6 @@
 One cluster for each broker, with two workers for each processor.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """Run-time schedules with real daemons: a program, the shell, HTTP and a release."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import sys

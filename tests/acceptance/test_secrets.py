@@ -1,7 +1,5 @@
 """Functions receive secrets, and their values appear nowhere else."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

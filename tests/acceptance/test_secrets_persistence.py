@@ -1,7 +1,5 @@
 """What becomes of secrets when a database is moved, or a network is deleted."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The present client on a cluster of the previous release, through its upgrade."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The same over RabbitMQ and Postgres, with two agents: the core of it, and an agent that is lost."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -3,8 +3,6 @@
 flowctl on the host runs in a mount namespace that hides the files of the runner.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import pty

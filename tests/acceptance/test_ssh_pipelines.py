@@ -4,8 +4,6 @@ Each job has the account that the guide gives it. The shop writes its log into a
 environment and the key of the process.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

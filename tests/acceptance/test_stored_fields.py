@@ -1,7 +1,5 @@
 """Workers read the fields that limits, joins, tags and delays name inside stored values."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 

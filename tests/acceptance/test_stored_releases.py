@@ -1,7 +1,5 @@
 """The stored data of every release opens, and its waiting work completes exactly once."""
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Mapping

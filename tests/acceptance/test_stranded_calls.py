@@ -1,7 +1,5 @@
 """`status` names the messages that the death of a RabbitMQ node has stranded; its remedy works."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, suppress

@@ -1,7 +1,5 @@
 """Streams whose attempts differ, and lengths and expiry of calls that wait outside their queues."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

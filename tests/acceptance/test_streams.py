@@ -1,7 +1,5 @@
 """Values of streams leave when they are yielded, once each, whatever happens to their calls."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

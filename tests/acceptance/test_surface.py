@@ -1,7 +1,5 @@
 """What scripts read: the JSON keys of earlier releases, and CSV from every command."""
 
-from __future__ import annotations
-
 import csv
 import io
 import re

@@ -1,7 +1,5 @@
 """Tags survive killed processes, backups and dumps."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

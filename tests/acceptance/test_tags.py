@@ -1,7 +1,5 @@
 """`flowctl find` answers where the run of an order is, whoever gave its tags."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tasks keep their files, and their programs behave as at home: in place, and in an uploaded copy."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tasks that send, retry and log, inside the hooks of their app: with real daemons, and in a local run."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

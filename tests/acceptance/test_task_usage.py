@@ -1,7 +1,5 @@
 """The shell says which task uses the CPU and the memory, what executors do, and whose calls wait."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The limits of single tasks, with real daemons."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from collections.abc import Iterator

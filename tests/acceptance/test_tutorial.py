@@ -1,7 +1,5 @@
 """The commands of the tutorial, entered in their order, print what it shows."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Workers run a canary beside the previous version of an uploaded project."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

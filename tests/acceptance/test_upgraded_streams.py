@@ -1,7 +1,5 @@
 """What release 0.5.0 has stored: a stream without a checksum, and a concurrency limit on a canvas."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """User code does its worst: every way to fail is a recorded failure, and the worker goes on."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import psutil

@@ -1,7 +1,5 @@
 """Delays of plugs and joins by a field: with real daemons, and in a local flow."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Other systems and pages call sockets without the full rights of a token."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import hmac

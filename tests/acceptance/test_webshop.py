@@ -1,7 +1,5 @@
 """The example web shop runs on agents that cannot see its directory, and its own tests pass."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -3,8 +3,6 @@
 A host that shuts down, as after `sudo reboot`, boots again.
 """
 
-from __future__ import annotations
-
 import shlex
 import sys
 import time

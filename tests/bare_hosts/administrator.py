@@ -1,7 +1,5 @@
 """A person who operates bare hosts from the administrator's machine."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """A chat and an outside monitor on the administrator's machine; they note when requests arrive."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Each file of these tests has hosts of its own."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 

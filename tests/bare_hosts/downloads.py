@@ -3,8 +3,6 @@
 They come from the mirror and the index that this machine is configured with, and are kept between runs.
 """
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import os

@@ -3,8 +3,6 @@
 It is copied to a project of its own, and also runs with the previous release.
 """
 
-from __future__ import annotations
-
 import hashlib
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Load on a cluster of bare hosts, from a sender that restarts every few seconds, and its check."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections import Counter

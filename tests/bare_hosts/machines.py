@@ -5,8 +5,6 @@ the namespaces of its container. Packages come from mounted folders, as the netw
 Unlike real hosts, they share the clock and the boot ID of this machine's kernel.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import subprocess

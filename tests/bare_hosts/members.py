@@ -1,7 +1,5 @@
 """The members of replicated servers: their roles, and their health."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Outages of members under load, each measured and checked as a row of a table."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """One command makes a cluster of bare hosts; under load, its hosts reboot, join and leave."""
 
-from __future__ import annotations
-
 import json
 from uuid import uuid4
 

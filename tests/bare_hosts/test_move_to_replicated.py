@@ -1,7 +1,5 @@
 """A recovery moves a cluster from one servers' host to three, and back after the loss of two."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import signal

@@ -1,7 +1,5 @@
 """Two administrators install one host at once; its scheduler then reports an outage of the database."""
 
-from __future__ import annotations
-
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """A colleague joins with an account file, cannot become the owner, and leaves."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 

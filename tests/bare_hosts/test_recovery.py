@@ -3,8 +3,6 @@
 The tests are one story: each continues with the cluster that the one before has left.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

@@ -3,8 +3,6 @@
 The tests are one story for each release of Debian, with the commands of the manual.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

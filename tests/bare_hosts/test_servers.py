@@ -1,7 +1,5 @@
 """Postgres and RabbitMQ as `flowctl host install --servers` installs and keeps them."""
 
-from __future__ import annotations
-
 import json
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Hosts and members that the previous release installed are upgraded under load, with one command."""
 
-from __future__ import annotations
-
 import tomllib
 from collections.abc import Iterator
 from contextlib import closing

@@ -7,8 +7,6 @@ Machines differ and some are noisy: only ratios and the orders of size say somet
 where something could not be measured; what was, is shown all the same.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import signal

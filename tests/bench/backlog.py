@@ -4,8 +4,6 @@ The first 20,000 of the queue are drained each time, by the same worker. On Rabb
 takes as many from the same queue, without flowctl: what is lost there is the broker's.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """Values a second of a function that costs 20 ms a call and 0.1 ms a value: directly, in flowctl, in Ray Serve."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import time

@@ -6,8 +6,6 @@ Without a URL it measures the embedded broker in a folder of its own. A message 
 published durably, delivered, and acknowledged. Prints one JSON object.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import multiprocessing

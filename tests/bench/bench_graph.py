@@ -5,8 +5,6 @@ moves when a vertex is added.
 own processor time, the best of several, so that a busy machine tells the same.
 """
 
-from __future__ import annotations
-
 import random
 import sys
 import time

@@ -7,8 +7,6 @@ each batch as it comes. Goals: 8,000 a second each. Prints one JSON object, with
 `bench_broker` for the same node.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 

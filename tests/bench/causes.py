@@ -1,7 +1,5 @@
 """`errors explain`: how often it finds planted causes, and causes of random failures; its time in a long history."""
 
-from __future__ import annotations
-
 from functools import partial
 from pathlib import Path
 

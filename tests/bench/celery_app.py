@@ -1,7 +1,5 @@
 """One Celery application on flowctl and on Celery's workers; and its chords while workers are killed."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """The clusters that are measured: operated by the installed command, and with the traces of earlier work."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

@@ -6,8 +6,6 @@ The cockpit is a real process behind a private SSH server, with a real state and
 commit, copy this file into its checkout and run it there.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import pty

@@ -1,7 +1,5 @@
 """The codestats recipe against a plain multiprocessing.Pool that does the same work."""
 
-from __future__ import annotations
-
 import importlib.util
 import multiprocessing
 import time

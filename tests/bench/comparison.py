@@ -1,7 +1,5 @@
 """The tables that compare flowctl with other systems in the README and in docs/speed.md (pure)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 The systems take turns, and only the processes of one of them run at a time.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from contextlib import ExitStack

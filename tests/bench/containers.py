@@ -1,7 +1,5 @@
 """Calls of a function in a container beside the same on the host, and the start of a container."""
 
-from __future__ import annotations
-
 import statistics
 import time
 from collections import defaultdict

@@ -3,8 +3,6 @@
 The cockpit is a real process on a pseudo-terminal of 120x40.
 """
 
-from __future__ import annotations
-
 import statistics
 import time
 from functools import partial

@@ -1,7 +1,5 @@
 """The memory of scheduler and worker while millions of calls pass, on RabbitMQ and Postgres."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from pathlib import Path
 

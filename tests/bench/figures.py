@@ -3,8 +3,6 @@
 A name is `PART/WHO/WHAT`. Of a figure that was measured several times the middle counts.
 """
 
-from __future__ import annotations
-
 import json
 import statistics
 import sys

@@ -1,7 +1,5 @@
 """What is to be reached, held against what was measured in the same run (pure)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import pairwise
 from typing import NamedTuple

@@ -10,8 +10,6 @@ broker, in the same process. `--real` watches a cockpit that is a process of its
 wall clock.
 """
 
-from __future__ import annotations
-
 import ctypes
 import itertools
 import sqlite3

@@ -3,8 +3,6 @@
 The systems take turns on the same RabbitMQ, and only the processes of one of them run at a time.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 import time

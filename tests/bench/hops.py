@@ -1,7 +1,5 @@
 """One durable hop: consume, run, commit, acknowledge; and the round trip of one call."""
 
-from __future__ import annotations
-
 import statistics
 import threading
 import time

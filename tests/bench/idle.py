@@ -1,7 +1,5 @@
 """What flowctl costs when nothing happens, and how long one more executor takes with `--wait`."""
 
-from __future__ import annotations
-
 import statistics
 import threading
 import time

@@ -1,7 +1,5 @@
 """An earlier release beside the present code, each operated only through its command line."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator

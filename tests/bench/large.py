@@ -4,8 +4,6 @@ Everything is timed as a person or the scheduler meets it: through services, on 
 cost grows is shown by three sizes of each.
 """
 
-from __future__ import annotations
-
 import shutil
 import time
 from collections.abc import Callable, Iterator

@@ -5,8 +5,6 @@
 The rows are written directly. Each figure covers reading the run and laying out its lines.
 """
 
-from __future__ import annotations
-
 import tempfile
 import time
 from collections.abc import Callable, Iterator

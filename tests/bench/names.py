@@ -1,7 +1,5 @@
 """Who is measured: the names in tables, and what each guarantees."""
 
-from __future__ import annotations
-
 OURS = "flowctl, RabbitMQ + Postgres"
 EMBEDDED = "flowctl, embedded"
 CELERY = "Celery, results in Postgres"

@@ -1,7 +1,5 @@
 """What may be chosen for a run of the bench; every part gets all of it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -1,7 +1,5 @@
 """The lines below a table: command, machine, code and method, as recorded with its figures (pure)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 PARTS_OF_TABLE = {

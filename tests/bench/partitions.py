@@ -1,7 +1,5 @@
 """Limits by a field: the delay behind a burst, and the rate with many partitions and many held calls."""
 
-from __future__ import annotations
-
 import os
 import statistics
 import subprocess

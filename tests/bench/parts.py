@@ -1,7 +1,5 @@
 """The parts of the bench, in the order in which they run."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 from typing import NamedTuple

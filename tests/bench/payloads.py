@@ -1,7 +1,5 @@
 """How the round trip of a call grows with the size of its input and result."""
 
-from __future__ import annotations
-
 import random
 import statistics
 import time

@@ -1,7 +1,5 @@
 """How long a large fleet takes: read 1,000 agents, plan 10,000 deployments, commit."""
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable

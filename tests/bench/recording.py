@@ -1,7 +1,5 @@
 """How many calls a second the store records, in batches as workers make them under load."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Canaries under load, side by side and with a ledger; the scheduler is killed once. Then simulated releases."""
 
-from __future__ import annotations
-
 import json
 import threading
 import time

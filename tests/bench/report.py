@@ -1,7 +1,5 @@
 """Put the tables of a run into the documents, between marks; what people wrote around them stays."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

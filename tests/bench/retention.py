@@ -4,8 +4,6 @@ Both use the embedded broker, so that only the database differs. All periods are
 the retention time, the interval of the scheduler, and that of the autovacuum of Postgres.
 """
 
-from __future__ import annotations
-
 import time
 from contextlib import ExitStack
 from pathlib import Path

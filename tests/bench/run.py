@@ -1,7 +1,5 @@
 """One run: each part in a process and a folder of its own, so that none can spoil another or leave anything behind."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json
@@ -170,7 +168,7 @@ def code() -> str:
     try:
         commit = _git("rev-parse", "--short", "HEAD")
         changes = _git("status", "--porcelain", "--", *_MEASURED_FOLDERS)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return f"flowctl {flowctl.__version__}"
     return f"commit {commit} with changes" if changes else f"commit {commit}"
 

@@ -1,7 +1,5 @@
 """100,000 run-time schedules: the idle scheduler, 10,000 due times at once, and the readers."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import Counter

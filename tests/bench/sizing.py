@@ -1,7 +1,5 @@
 """The tables of docs/large-installations.md: only the figures that help to size an installation (pure)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from tests.bench.figures import Figures, known_rows, markdown_table

@@ -1,7 +1,5 @@
 """How long a command takes before it has done anything, and how long it is from nothing to a first result."""
 
-from __future__ import annotations
-
 import os
 import statistics
 import subprocess

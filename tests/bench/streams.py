@@ -1,7 +1,5 @@
 """Streams: how soon the first value is at the next socket, and the memory for a large file, row by row."""
 
-from __future__ import annotations
-
 import os
 import statistics
 import time

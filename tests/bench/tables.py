@@ -1,7 +1,5 @@
 """The tables of a run, as Markdown: the same on the terminal and in the documents (pure)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

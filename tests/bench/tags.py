@@ -3,8 +3,6 @@
 The variants take turns in many short rounds, so that load affects them alike.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import statistics

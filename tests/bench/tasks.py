@@ -1,7 +1,5 @@
 """What the number of tasks of an `App` costs on RabbitMQ and Postgres."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Iterator

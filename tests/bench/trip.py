@@ -1,7 +1,5 @@
 """Where the time of a call to an idle worker goes: the steps of its round trip, and the cpu time of each program."""
 
-from __future__ import annotations
-
 import gc
 import statistics
 from contextlib import ExitStack

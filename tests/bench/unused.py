@@ -3,8 +3,6 @@
 Each has `idle_after`. They are applied in portions, because each starts once to load its code.
 """
 
-from __future__ import annotations
-
 import json
 import statistics
 import threading

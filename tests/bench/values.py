@@ -3,8 +3,6 @@
 Both steps run the functions `make` and `take` of race/passing.py, in different processes.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Calls that only wait: 2,000 of half a second, 500 at once, beside the peers; and 10,000 at once with `kill -9`."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

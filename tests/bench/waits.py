@@ -1,7 +1,5 @@
 """What 100,000 waiting runs cost, and whether they survive a restart, retention and a restore."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress

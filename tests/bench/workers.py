@@ -1,7 +1,5 @@
 """200 workers on 10 agents in network namespaces, with a Postgres that allows 100 connections; needs root."""
 
-from __future__ import annotations
-
 import statistics
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 `test_declarations.py` derives the names from the product, so a new one must be added here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, NamedTuple
 

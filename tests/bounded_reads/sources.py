@@ -3,8 +3,6 @@
 Each item has a mark: a text that every list of such items shows, and that no other item has.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from hashlib import blake2s

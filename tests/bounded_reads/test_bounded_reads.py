@@ -3,8 +3,6 @@
 All tests share one filled cluster. `test_declarations.py` checks that `lists.py` has every list.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import closing

@@ -3,8 +3,6 @@
 They are derived from the command tree, the cockpit's registry, the routes and the public classes.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Iterable, Iterator
 from fnmatch import fnmatchcase

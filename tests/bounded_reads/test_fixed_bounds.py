@@ -1,7 +1,5 @@
 """Charts, findings, traces and Celery's lists have no `--limit`; they say when a bound is reached."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

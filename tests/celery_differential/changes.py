@@ -4,8 +4,6 @@ A *profile* is one configuration of the application in `effects.py`. Changes tha
 other's effect are in different profiles. `UNCHANGED` shows what happens without them.
 """
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 from kombu import Exchange, Queue

@@ -1,7 +1,5 @@
 """Turns the notes of one side into fields that do not depend on IDs, times and processes."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

@@ -3,8 +3,6 @@
 `side.json` beside it names the profile, and has the settings for the broker and the results.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os

@@ -1,7 +1,5 @@
 """The result backend of Celery's own worker; it is copied into each project."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 from pathlib import Path

@@ -3,8 +3,6 @@
 `side.json` beside it has its settings, and the database of Django if it uses one.
 """
 
-from __future__ import annotations
-
 import inspect
 import json
 import logging

@@ -1,7 +1,5 @@
 """The options of a send, by how the comparison covers them."""
 
-from __future__ import annotations
-
 OPTIONS = {
     "args": [1],
     "kwargs": {"password": "tea"},

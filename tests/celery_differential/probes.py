@@ -3,8 +3,6 @@
 A *probe* returns what its changes decide. In the profile `UNCHANGED`, all probes run.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import threading

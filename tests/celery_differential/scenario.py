@@ -3,8 +3,6 @@
 A *case* is a function that sends tasks and waits for their end. Its name labels their notes.
 """
 
-from __future__ import annotations
-
 import datetime
 import json
 import socket

@@ -1,7 +1,5 @@
 """The settings with which all fields are compared; `changes.py` tests the effect of each."""
 
-from __future__ import annotations
-
 from typing import Any
 
 POOLS: dict[str, dict[str, Any]] = {

@@ -1,7 +1,5 @@
 """`python -m tests.chaos`: chaos on both pairs of broker and database, with figures."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import math

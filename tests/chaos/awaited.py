@@ -1,7 +1,5 @@
 """Calls whose sender waits for the reply, so that the embedded broker offers them to the worker."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 
@@ -35,7 +33,7 @@ class Calls(messages.Batches):
         call_id, payloads = CallId(new_id()), [calls.json_payload(str(turn))]
         try:
             self._requester.send(self._socket, payloads, ids=[call_id], will_wait=True)
-        except (PublishFailed, Unavailable):
+        except PublishFailed, Unavailable:
             self.sent.unknown[call_id] = turn
         else:
             self.sent.accepted[call_id] = turn

@@ -3,8 +3,6 @@
 Each must come to the one right value, and each of its steps must be on record exactly once.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from pathlib import Path

@@ -4,8 +4,6 @@ Every id that the producer saw confirmed must have exactly one result at the las
 fate it does not know may have one or none. Executions come from files that user code appended to.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Each batch must end complete or cleaned up, nothing may be written after its cle
 of its run must agree with that.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random
@@ -119,7 +117,7 @@ class Batches(Producer):
         if action in ("call", "run"):
             try:
                 handle.cancel(run=action == "run")
-            except (NotFound, Refused):
+            except NotFound, Refused:
                 return handle.done
             return True
         for waiting in tasks.review.pending(run_id=handle.id):

@@ -3,8 +3,6 @@
 They meet by `zip`, by run, and where a socket waits for all its plugs. Each value must be used once by each of the joins; by run, only values of the same run may meet.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Sequence

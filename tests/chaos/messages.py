@@ -1,7 +1,5 @@
 """Messages that go through three stages while things are killed: each must arrive, once."""
 
-from __future__ import annotations
-
 import contextlib
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Calls of up to five seconds, while nodes of RabbitMQ are killed with their workers, or cut off."""
 
-from __future__ import annotations
-
 import random
 import time
 from collections import Counter

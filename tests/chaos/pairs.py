@@ -1,7 +1,5 @@
 """The two pairs of broker and database that chaos runs on, with what may be done to their servers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path

@@ -4,8 +4,6 @@ The functions keep a ledger. Each locks one of as many files as its limit allows
 kernel ends a lock with its process, so the proof does not depend on flowctl or on clocks.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from pathlib import Path
 

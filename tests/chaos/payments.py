@@ -6,8 +6,6 @@ fail as `undelivered`, and its own outcome must say which of these has happened.
 was accepted before a timeout must be booked, also if all daemons were down then, and a later one must not.
 """
 
-from __future__ import annotations
-
 import contextlib
 import heapq
 import json

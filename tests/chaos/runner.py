@@ -3,8 +3,6 @@
 What flows is a `Trial`: messages, awaited calls, joins or canvases.
 """
 
-from __future__ import annotations
-
 import contextlib
 import math
 import os

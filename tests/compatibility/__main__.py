@@ -3,8 +3,6 @@
 Further arguments go to pytest, such as `-k canvas` or `tests/acceptance/test_client.py`.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import subprocess

@@ -3,8 +3,6 @@
 A difference changes an expectation instead of excusing a failure, so the rest of its test still runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Literal

@@ -3,8 +3,6 @@
 The manual and the recipes stay as they are, and `tests/surface` guards the public modules.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A checkout with the code of today, and the tests, manual and recipes of a release."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

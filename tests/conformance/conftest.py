@@ -1,7 +1,5 @@
 """Every test of this folder runs on every broker: `broker` connects, `name` makes queue names."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 

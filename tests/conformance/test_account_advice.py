@@ -1,7 +1,5 @@
 """Advice for accounts that may not read the dead letters on which it depends."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import replace

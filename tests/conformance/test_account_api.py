@@ -1,7 +1,5 @@
 """The account of the HTTP API acts for the users of tokens."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Backups of a database with accounts: the owner makes them, and daemons with accounts go on working."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """Postgres limits callers to their sockets, and accounts for metrics to measurements."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

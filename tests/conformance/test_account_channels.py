@@ -1,7 +1,5 @@
 """Only accounts for all networks see the channels for alerts, and only administrators change them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from dataclasses import replace

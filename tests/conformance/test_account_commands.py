@@ -1,7 +1,5 @@
 """The remote control commands of a Celery application, with the accounts of senders and agents."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Only accounts that may change code move the commit of a git source."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`plan --against` needs only the right to read, but also that to read payloads."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Compositions on Postgres, when each host and person has only the rights of its account."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """RabbitMQ lets people only publish: the scheduler declares and deletes queues for them."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

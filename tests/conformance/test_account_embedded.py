@@ -1,7 +1,5 @@
 """An account that is limited to a network can change it, although others that it cannot see use it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What people change with SQL is in the history, as what they change with flowctl."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

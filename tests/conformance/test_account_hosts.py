@@ -1,7 +1,5 @@
 """The account of an agent writes only for the hosts that report with it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 

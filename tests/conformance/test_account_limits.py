@@ -1,7 +1,5 @@
 """With SQL, accounts cannot do what flowctl refuses: ignore locks, or falsify records and history."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """What an account that is limited to a network can do where it is connected with others."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

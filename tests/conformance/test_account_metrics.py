@@ -1,7 +1,5 @@
 """Accounts of a scheduler and of the HTTP API are enough for counting calls and serving the metrics."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Accounts limited to networks, without payloads, and databases before, with and after accounts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing

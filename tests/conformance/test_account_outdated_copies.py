@@ -1,7 +1,5 @@
 """The history of a network whose outdated copies of others were updated."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Postgres limits an account to the copies that its pattern covers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """The files of a project are for the developers of its network, and for the daemons."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

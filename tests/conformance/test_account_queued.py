@@ -1,7 +1,5 @@
 """Accounts that may not read queues find calls as soon as they are recorded."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace

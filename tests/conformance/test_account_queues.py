@@ -1,7 +1,5 @@
 """Postgres accepts only requests to the scheduler and to agents that the account may make."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import psycopg2

@@ -1,7 +1,5 @@
 """Incident reports that accounts write contain the state of the cluster, as far as they may read it."""
 
-from __future__ import annotations
-
 import zipfile
 from collections.abc import Iterator
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Who deletes old records of calls, and who also the cancellations of these calls."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

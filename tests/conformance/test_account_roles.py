@@ -1,7 +1,5 @@
 """What each role may do: through the store, and with plain SQL."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from datetime import timedelta
 from itertools import count

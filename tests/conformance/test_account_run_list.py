@@ -1,7 +1,5 @@
 """Each account lists the runs that it may read, with what it may read of them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from flowctl.base.config.settings import load

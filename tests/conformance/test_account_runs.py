@@ -1,7 +1,5 @@
 """What accounts may do with the runs of a customer: restart, cancel, delete and search."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Postgres lets an account change the run-time schedules of the tasks that it may call."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Developers set secrets of their networks, and only administrators decide which key encrypts them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

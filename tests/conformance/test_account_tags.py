@@ -1,7 +1,5 @@
 """Accounts with hidden payloads can neither read nor probe the tags that come from inputs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

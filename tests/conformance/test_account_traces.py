@@ -1,7 +1,5 @@
 """The folded view of a run names and finds parts only by inputs that the account may read."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, closing
 from pathlib import Path

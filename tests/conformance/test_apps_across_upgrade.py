@@ -1,7 +1,5 @@
 """What earlier releases have applied keeps its environment, and is a target for a rollback."""
 
-from __future__ import annotations
-
 import shutil
 import sqlite3
 from contextlib import closing

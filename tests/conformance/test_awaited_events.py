@@ -1,7 +1,5 @@
 """Steps that wait for events. Tests with `flow` run on both databases; Postgres has its own clock."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager

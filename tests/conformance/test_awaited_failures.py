@@ -1,7 +1,5 @@
 """Failures that gathers depend on: their retention on both databases, and their deletion by accounts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 from pathlib import Path

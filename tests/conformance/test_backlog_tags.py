@@ -1,7 +1,5 @@
 """Queues name the tags of their waiting calls, on both databases and brokers."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

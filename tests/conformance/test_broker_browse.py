@@ -1,7 +1,5 @@
 """All that waits in a queue is read in order, while its front is consumed and more arrives."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """What is delivered belongs to one consumer until it is acknowledged or given back."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """A process may be killed at any moment: what was confirmed is there, what was held comes back."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Callable, Iterator

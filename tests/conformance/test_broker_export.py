@@ -1,7 +1,5 @@
 """Queues are copied completely and in order, and stay as they are."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

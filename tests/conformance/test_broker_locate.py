@@ -1,7 +1,5 @@
 """A message is found wherever it waits, and stays there as it is."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from flowctl.broker.base import Broker

@@ -1,7 +1,5 @@
 """The longest names that flowctl allows, in every place where a broker has a limit of its own."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis import strategies as st

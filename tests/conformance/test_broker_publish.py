@@ -1,7 +1,5 @@
 """A publish that returned is durable and in its queue; what was not accepted is told."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Queues are what they were declared to be, and can be looked into, mended and emptied."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 

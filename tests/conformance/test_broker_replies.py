@@ -1,7 +1,5 @@
 """Answers reach whoever asked, whatever connection they come from; nobody waits for them."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Sequence
 

@@ -1,7 +1,5 @@
 """Messages that earlier releases delayed arrive; what is too old goes to the dead letters."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

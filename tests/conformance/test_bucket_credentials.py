@@ -1,7 +1,5 @@
 """A bucket takes the credentials, settings and rights that the tools of AWS take."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

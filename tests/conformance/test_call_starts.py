@@ -1,7 +1,5 @@
 """The starts of calls with `at_most_once`: the first one wins, until a user retries the call."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from datetime import UTC, datetime, timedelta

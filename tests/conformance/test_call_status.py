@@ -1,7 +1,5 @@
 """The status of a call stays true when its key is repeated, its network is deleted, or it is lost."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """One function says whether a call will still run, and its readers agree with the workers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The commits of compositions where they race, lack their task, or meet what earlier releases left."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor

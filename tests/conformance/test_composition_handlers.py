@@ -1,7 +1,5 @@
 """When the handlers of `catch` and `always` run, and when deadlines end a part, in both databases."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Any
 

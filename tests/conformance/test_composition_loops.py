@@ -1,7 +1,5 @@
 """A task that returns a call of itself, in both databases: each round replaces the one before."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

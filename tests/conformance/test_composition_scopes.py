@@ -1,7 +1,5 @@
 """How compositions end in both databases: with a result, a failure or a cancellation, at any depth."""
 
-from __future__ import annotations
-
 import inspect
 import sys
 from functools import partial

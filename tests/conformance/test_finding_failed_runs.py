@@ -1,7 +1,5 @@
 """Finding many failed runs reads each queue of dead letters once."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import patch
 

@@ -1,7 +1,5 @@
 """The folded rows of real runs, in both databases: as a whole, and loaded piece by piece."""
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """A new network inherits no rights in a deleted one of its name; `undo` returns them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`doctor` says when the disk of the database will be full, where it knows that disk."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from datetime import datetime, timedelta

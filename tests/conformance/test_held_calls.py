@@ -1,7 +1,5 @@
 """The table of held calls, on both databases."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason

@@ -1,7 +1,5 @@
 """An agent notices messages for idle deployments, and leaves them to the workers that it starts."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

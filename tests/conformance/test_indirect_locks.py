@@ -1,7 +1,5 @@
 """Locks also protect comments, and the calls that were recorded under a former name."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import timedelta

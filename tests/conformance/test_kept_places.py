@@ -1,7 +1,5 @@
 """Limits that cover the composition which a task returns, on both databases."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable
 from typing import Any

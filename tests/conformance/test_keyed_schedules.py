@@ -1,7 +1,5 @@
 """The scheduler fires run-time schedules on both databases, and commands and changes know them."""
 
-from __future__ import annotations
-
 import io
 import json
 from collections.abc import Iterator

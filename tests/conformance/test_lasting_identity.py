@@ -1,7 +1,5 @@
 """Keys, webhooks, waiting calls, records and senders follow a renaming or a move, on both databases and brokers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """A lock protects a queued call, also if the search of its queue is cut; on both brokers."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

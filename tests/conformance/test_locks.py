@@ -1,7 +1,5 @@
 """Locks refuse every change by another person, in the transaction that would write it, on both databases."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Every declared field of a message survives both brokers, the tables that store messages, and backups."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path

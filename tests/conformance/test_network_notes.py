@@ -1,7 +1,5 @@
 """The columns for notes of networks, in a store that was written without them."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.model.networks.comments import Comment

@@ -1,7 +1,5 @@
 """Nightly backups on real servers: the passwords of accounts, and buckets."""
 
-from __future__ import annotations
-
 import random
 from contextlib import closing
 from datetime import timedelta

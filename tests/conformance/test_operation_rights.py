@@ -1,7 +1,5 @@
 """Each operation of the table respects rights and locks and is in the history, for tokens as for accounts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reading a queue of RabbitMQ does not let later calls of an ordered partition overtake earlier ones."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

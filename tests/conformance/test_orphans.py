@@ -1,7 +1,5 @@
 """What waits in a queue stays visible when its socket, plug or network is gone."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path

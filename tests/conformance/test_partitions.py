@@ -1,7 +1,5 @@
 """Which held call runs next, on both databases; the time is given."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import closing
 from datetime import UTC, datetime, timedelta

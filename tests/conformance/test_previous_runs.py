@@ -1,7 +1,5 @@
 """The state of runs in which 0.6.0 has taken part, whose workers wrote no rows for them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The parts of a queue for priorities appear as one queue, on both brokers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

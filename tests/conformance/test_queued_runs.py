@@ -1,7 +1,5 @@
 """Runs whose first message is at the broker are listed or counted, on both databases and brokers."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from unittest.mock import patch
 

@@ -1,7 +1,5 @@
 """Who follows a rare task, or a part of the events, does not read the calls of a busy task."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """The failed and the retrying calls of each task, on both databases."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

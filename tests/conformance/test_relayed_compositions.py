@@ -3,8 +3,6 @@
 Their records are relays, and steps without a position. Readers see neither difference.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Renamed processors and networks keep every message, and an undo brings back the old name."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path

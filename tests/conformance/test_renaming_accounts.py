@@ -1,7 +1,5 @@
 """Developers may rename processors and networks, together with the values that wait in joins."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Networks that are used as processors are renamed while messages wait in their copies, on both databases."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """In copies of networks, the plugs of gathers and of `wait: all` keep their names, on both databases."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Accounts and tokens keep reading the earlier calls of what was renamed; heirs of a name do not."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

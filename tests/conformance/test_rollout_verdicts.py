@@ -1,7 +1,5 @@
 """The scheduler's verdicts from recorded calls, on both databases and with its account."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass

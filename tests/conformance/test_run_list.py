@@ -1,7 +1,5 @@
 """The list of runs and its filters, in both databases."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

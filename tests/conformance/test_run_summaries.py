@@ -1,7 +1,5 @@
 """The status of a run and the progress of its parts, as its handle shows them, in both databases."""
 
-from __future__ import annotations
-
 import asyncio
 from datetime import UTC, datetime, timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """Leaders of the previous and of this release take turns, and each due time runs once."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Secrets get another key in both databases, and only by accounts that see all of them."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

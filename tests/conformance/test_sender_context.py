@@ -1,7 +1,5 @@
 """What a sender knows reaches the function: the tags of the run, and the current span."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

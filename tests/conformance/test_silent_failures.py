@@ -1,7 +1,5 @@
 """The search for failures without a dead letter, in both databases."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from flowctl.model.calls.messages import REMOVED, Failure

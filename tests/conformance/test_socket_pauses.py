@@ -1,7 +1,5 @@
 """The pause of a socket outlasts changes of its network, and has a history, on both databases."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Draining and resuming agents: their status follows the request, and what they have stays."""
 
-from __future__ import annotations
-
 from flowctl.model.networks.flow import AgentSpec
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.planning.placement import plan

@@ -1,7 +1,5 @@
 """The first decision about a held call counts, and Postgres lets only accounts with the right add one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

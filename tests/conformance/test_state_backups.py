@@ -1,7 +1,5 @@
 """A backup of the database contains the messages of queues, and those sent while they were read."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Calls read page by page come in the order of one long page, whatever they are sorted by."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

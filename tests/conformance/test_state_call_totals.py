@@ -1,7 +1,5 @@
 """Totals of calls are replaced together with the position in the events, by the leader only."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """The number that the calls of a processor record, and filters by it, on both databases."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Canvases in both databases: what follows from outcomes, whoever commits them and how often."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterator

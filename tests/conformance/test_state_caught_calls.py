@@ -1,7 +1,5 @@
 """Both databases leave caught failures out of listings, counts and rates."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from msgspec import structs

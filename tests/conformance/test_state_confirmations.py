@@ -1,7 +1,5 @@
 """Which workers may still start a call that was cancelled, on both databases."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 

@@ -1,7 +1,5 @@
 """Deleting rows by their keys, whatever Postgres knows of the table."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.state.db.bulk_sql import delete_rows, insert_rows

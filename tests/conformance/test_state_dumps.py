@@ -1,7 +1,5 @@
 """Dumps move everything between databases, of the same system or another."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Networks that are used as processors of others, on both databases: their copies follow every change."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 

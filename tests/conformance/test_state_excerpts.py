@@ -1,7 +1,5 @@
 """Excerpts of both database systems are dumps that a new SQLite file takes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A key can be used again when its cancelled call is no longer on record, on both databases."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from flowctl.model.calls.call_queries import CallFilter

@@ -1,7 +1,5 @@
 """What the flows run on: agents, deployments, workers and the planner's steps, on both databases."""
 
-from __future__ import annotations
-
 import threading
 from collections import Counter
 from typing import Any

@@ -1,7 +1,5 @@
 """Snapshots of the fleet reuse the values of unchanged rows, and show every change."""
 
-from __future__ import annotations
-
 from flowctl.model.states import DeploymentStatus
 from flowctl.planning.placement import plan
 from flowctl.state.store import Store

@@ -1,7 +1,5 @@
 """What is wanted: networks, processors, sockets and plugs, on both databases."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

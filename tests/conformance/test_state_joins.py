@@ -1,7 +1,5 @@
 """Joins: exactly one firing for each complete set of values, on both databases."""
 
-from __future__ import annotations
-
 import threading
 from collections import defaultdict, deque
 from datetime import timedelta

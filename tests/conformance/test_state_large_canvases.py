@@ -1,7 +1,5 @@
 """Failures in a long list cost as much as in a short one, and its cancellation locks in order."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial

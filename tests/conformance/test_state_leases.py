@@ -1,7 +1,5 @@
 """Leases on calls: one worker at a time may run a call whose message exists more than once."""
 
-from __future__ import annotations
-
 import threading
 
 from flowctl.model.ids import CallId

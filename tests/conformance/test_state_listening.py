@@ -1,7 +1,5 @@
 """Word of changes: whoever listens is told of each that took effect, on both databases."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from queue import Empty, SimpleQueue

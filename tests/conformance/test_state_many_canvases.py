@@ -1,7 +1,5 @@
 """A commit advances many canvases with as few statements as some, and mixes none of them up."""
 
-from __future__ import annotations
-
 from unittest.mock import patch
 
 import pytest

@@ -1,7 +1,5 @@
 """An installation changes only what it has created, in a database that others use as well."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing

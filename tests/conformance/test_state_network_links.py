@@ -1,7 +1,5 @@
 """Plugs between networks, on both databases."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

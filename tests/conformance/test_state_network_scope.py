@@ -1,7 +1,5 @@
 """A store that is limited to networks finds nothing of others, on both databases."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

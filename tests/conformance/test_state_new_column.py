@@ -1,7 +1,5 @@
 """A new column of calls needs only a field of `Call` and a migration."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

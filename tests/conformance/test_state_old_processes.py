@@ -1,7 +1,5 @@
 """A migration is refused while daemons or workers of a release before 0.8.0 run, on each of their schemas."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What the previous release has written opens whole, and both releases see what the other one writes."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor

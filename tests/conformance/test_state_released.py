@@ -1,7 +1,5 @@
 """A store written by the release with schema 14 opens whole; the files are its dumps."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Failures that are taken back, so that a dead letter that is sent again has an outcome."""
 
-from __future__ import annotations
-
 from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.calls.messages import Failure
 from flowctl.model.ids import CallId

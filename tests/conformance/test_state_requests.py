@@ -1,7 +1,5 @@
 """Requests to daemons and their responses, on both databases."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from msgspec import structs

@@ -1,7 +1,5 @@
 """Memory and GPUs are not reserved twice, whatever a planner has seen, on both databases."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.model.cluster.fleet import Resources

@@ -1,7 +1,5 @@
 """The work of retention for each call is small and constant, in both databases."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from itertools import repeat
 

@@ -1,7 +1,5 @@
 """The beginning and the ends of rollouts, on both databases and with accounts."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from collections.abc import Iterator

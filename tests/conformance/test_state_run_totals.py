@@ -1,7 +1,5 @@
 """Runs that the database sums are those that are summed call by call."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from flowctl.model.calls.calls import Call

@@ -1,7 +1,5 @@
 """The open work of runs, and the numbers of their calls, in both databases."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from datetime import timedelta
 from itertools import cycle

@@ -1,7 +1,5 @@
 """The records of scheduler processes and of hosts."""
 
-from __future__ import annotations
-
 from io import BytesIO
 
 from msgspec.structs import replace

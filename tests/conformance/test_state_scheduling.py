@@ -1,7 +1,5 @@
 """Leadership, schedules, samples and events, on both databases."""
 
-from __future__ import annotations
-
 import threading
 from datetime import datetime, timedelta
 

@@ -1,7 +1,5 @@
 """Migrations, connections and the store as a whole, on both databases."""
 
-from __future__ import annotations
-
 import json
 import threading
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """A change of a secret reaches the processors that use it, and no others."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """The commit of calls that a function sent, in both databases."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from datetime import timedelta
 

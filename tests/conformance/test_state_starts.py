@@ -1,7 +1,5 @@
 """How often a call has started and lost its worker, on both databases."""
 
-from __future__ import annotations
-
 from flowctl.model.calls.call_events import ORPHANED, STARTED
 from flowctl.model.calls.calls import Event
 from flowctl.state.store import Store

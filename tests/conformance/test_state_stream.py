@@ -1,7 +1,5 @@
 """The stream of events: everything once, in an order in which nothing appears late, on both databases."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """The values of streams in both databases."""
 
-from __future__ import annotations
-
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.commits import Passed, Yielded
 from flowctl.model.calls.values import BYTES, Value

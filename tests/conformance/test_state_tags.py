@@ -1,7 +1,5 @@
 """Tags of runs in both databases: the search by tags and keys, and their deletion."""
 
-from __future__ import annotations
-
 import re
 from contextlib import closing
 from datetime import timedelta

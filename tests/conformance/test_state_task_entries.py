@@ -1,7 +1,5 @@
 """The entries of the result backend for Celery, in both databases."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from flowctl.base.clock import SystemClock

@@ -1,7 +1,5 @@
 """Calls, results, outbox and claims, on both databases."""
 
-from __future__ import annotations
-
 import threading
 from datetime import UTC, datetime, timedelta
 

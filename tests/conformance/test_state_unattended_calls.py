@@ -1,7 +1,5 @@
 """A call is not recorded as running after its worker has ended, on both databases."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from flowctl.model.calls.call_queries import CallFilter

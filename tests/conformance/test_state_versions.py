@@ -1,7 +1,5 @@
 """Versions of networks on both databases, also of changes that earlier releases recorded."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Stored values live as long as anything refers to them; stores, backups and accounts."""
 
-from __future__ import annotations
-
 import errno
 import io
 import os

@@ -3,8 +3,6 @@
 The rows are made from the declarations, so a new table is covered without being named here.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import closing

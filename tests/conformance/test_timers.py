@@ -1,7 +1,5 @@
 """Delayed messages wait in the database: they fire once and on time, and queue operations include them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace

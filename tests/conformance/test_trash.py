@@ -1,7 +1,5 @@
 """Purged messages come back byte for byte and in order; nothing that is cut off loses any."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

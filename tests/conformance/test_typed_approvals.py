@@ -1,7 +1,5 @@
 """An approval of an app lists and decides its calls, in both databases."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """An undo keeps changes that are made between its check and its transaction, on both databases."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

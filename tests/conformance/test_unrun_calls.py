@@ -1,7 +1,5 @@
 """A message that ends without a worker ends its call, and whatever waits for it learns the reason."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import closing

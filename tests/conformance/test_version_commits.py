@@ -1,7 +1,5 @@
 """Versions record their git commits, and the older of two pipelines cannot win unnoticed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path

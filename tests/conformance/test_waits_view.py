@@ -1,7 +1,5 @@
 """The view of all that waits, on both databases, and what accounts see of it."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """The address of a webhook is a secret apart from the ID of its socket, and can be replaced."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

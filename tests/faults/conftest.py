@@ -1,7 +1,5 @@
 """Servers and clusters for the scenarios, which run only in the namespaces of `make faults`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

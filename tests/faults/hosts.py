@@ -4,8 +4,6 @@ The namespace of the test run (`isolated`) contains the servers and the clients.
 to it by a veth pair.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

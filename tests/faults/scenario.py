@@ -1,7 +1,5 @@
 """A cluster on several hosts under a steady load, and the checks of all scenarios."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Servers that the hosts of a scenario reach."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path

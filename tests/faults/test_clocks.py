@@ -1,7 +1,5 @@
 """The clock of one host jumps by 30 days, more than calls are kept, in both directions."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from functools import partial

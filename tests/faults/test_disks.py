@@ -1,7 +1,5 @@
 """A small file system is filled under load, and freed again."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from tempfile import gettempdir
 

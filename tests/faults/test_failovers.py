@@ -1,7 +1,5 @@
 """One of several servers dies for good, or until it is started again."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path

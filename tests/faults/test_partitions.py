@@ -1,7 +1,5 @@
 """Packets between a host and the servers are silently dropped; work continues before that ends."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from tests.faults.hosts import drop_packets

@@ -1,7 +1,5 @@
 """The manifests in docs/kubernetes are valid, and the daemons accept the options in them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The pipelines of the web shop fit the published schemas, and the guide shows them unchanged."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -4,8 +4,6 @@ Each `recipe/NAME.yaml` stands beside `NAME.txt`, the complaints about it. A tex
 written, and its test fails once, so that somebody reads it before it is committed.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

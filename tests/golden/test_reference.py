@@ -1,7 +1,5 @@
 """The generated reference is current, and describes all environment variables."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The figures of the documents are those of the run on record, and what is not met is explained."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """flowctl-client has the files of flowctl-cluster, and all packages that its parts import."""
 
-from __future__ import annotations
-
 import tomllib
 from typing import Any
 

@@ -1,7 +1,5 @@
 """No module imports itself over others; imports for type checkers count, too."""
 
-from __future__ import annotations
-
 import re
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The pages of the manual are listed in its contents, and their links resolve."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

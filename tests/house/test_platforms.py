@@ -1,7 +1,5 @@
 """Only the modules that own the operating system ask which one it is."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

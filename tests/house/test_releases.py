@@ -1,7 +1,5 @@
 """The table of releases is in order and ends with this code, and each release has stored files."""
 
-from __future__ import annotations
-
 import gzip
 import re
 

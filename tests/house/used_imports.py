@@ -4,8 +4,6 @@ Rules for whole modules cannot show this, because most modules are imported at t
 Methods are not resolved: the use of a class counts as a use of all its methods.
 """
 
-from __future__ import annotations
-
 import ast
 import sys
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """agentd with stand-ins for workers: python agent_program.py MANNER [options of agentd]."""
 
-from __future__ import annotations
-
 import os
 import sys
 from functools import partial

@@ -5,8 +5,6 @@ SIGTERM, `crash` ends at once with code 3, `broken` says that its import failed,
 something that leaves its session.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import signal

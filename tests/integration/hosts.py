@@ -1,7 +1,5 @@
 """A home folder with a real agent in it, whose workers are stand-ins; and looks at both."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

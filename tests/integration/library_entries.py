@@ -1,7 +1,5 @@
 """The code of the entries that come with flowctl, to call it without an executor."""
 
-from __future__ import annotations
-
 import uuid
 from types import SimpleNamespace
 from typing import Any

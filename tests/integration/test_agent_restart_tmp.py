@@ -1,7 +1,5 @@
 """Functions write temporary files before and after a restart of their agent, as systemd does it."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The whole daemon with a real database and real processes; only the workers are stand-ins."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

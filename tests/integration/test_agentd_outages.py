@@ -1,7 +1,5 @@
 """An agent whose database dies, hangs and comes back: nothing stops, and nobody has to help."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

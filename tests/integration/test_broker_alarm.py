@@ -1,7 +1,5 @@
 """A resource alarm of RabbitMQ stops all senders: everybody is told, and no timeout is overrun."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

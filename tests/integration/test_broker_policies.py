@@ -1,7 +1,5 @@
 """A policy of RabbitMQ drops no accepted message, or `doctor`, `status` and an alert report it."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from urllib.parse import quote, urlsplit

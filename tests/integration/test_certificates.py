@@ -1,7 +1,5 @@
 """The certificates of servers and clients that connections verify."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 import subprocess

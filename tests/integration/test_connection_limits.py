@@ -1,7 +1,5 @@
 """Workers leave connections of Postgres to daemons and commands, whichever limit applies."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Images from a registry with a login, checked and removed with a real podman."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """The copy of the agent's Python that runs programs in containers."""
 
-from __future__ import annotations
-
 import platform
 import subprocess
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """A database that hangs or is locked: the deadline of the caller ends the wait, and `status` names the cause."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sqlite3

@@ -1,7 +1,5 @@
 """`gc` returns the space of deleted records in a SQLite file to the disk."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Only a cluster that is older than the timers looks for the delay queues of that time."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """What only the embedded broker can suffer: its file, its disk, hung processes."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sqlite3

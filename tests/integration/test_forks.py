@@ -1,7 +1,5 @@
 """A process that forks: what parent and child write lasts, and neither harms the other's connections."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """The accounts that `host install` gives to a host, on real servers; the host is a stand-in."""
 
-from __future__ import annotations
-
 import dataclasses
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """One host has a wrong clock, a full disk or no database; `make faults` tries each with whole clusters."""
 
-from __future__ import annotations
-
 import errno
 import os
 import time

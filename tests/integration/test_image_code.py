@@ -1,7 +1,5 @@
 """Modules that are installed in container images, read with a real podman."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import InvalidInput, NotFound

@@ -1,7 +1,5 @@
 """Which schema versions an installed release can start on."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from collections.abc import Iterator

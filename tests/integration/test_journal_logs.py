@@ -1,7 +1,5 @@
 """`flowctl logs` shows the logs of daemons whose stderr is a socket of the journal, as under systemd."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

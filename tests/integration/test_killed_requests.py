@@ -1,7 +1,5 @@
 """A scheduler is killed while it carries out requests of accounts; the next leader answers them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

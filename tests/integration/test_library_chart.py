@@ -1,7 +1,5 @@
 """The library entry `chart`: what arrives becomes numbers that the cockpit draws."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The library entry `send-email`, against an SMTP server of the test."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from email import message_from_string, policy
 from socketserver import StreamRequestHandler, TCPServer

@@ -1,7 +1,5 @@
 """The entries for databases and files that come with flowctl, and all entries in executors."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 import subprocess

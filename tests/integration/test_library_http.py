@@ -1,7 +1,5 @@
 """The HTTP client, as the entries `http-request` and `webhook` and data processors use it."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import hashlib

@@ -1,7 +1,5 @@
 """A RabbitMQ that others administer and use: limits, foreign queues and a private authority."""
 
-from __future__ import annotations
-
 import http.server
 import ssl
 import threading

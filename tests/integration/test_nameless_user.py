@@ -1,7 +1,5 @@
 """Processes without HOME, of a user that is not in /etc/passwd, as containers start them."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Installations on the same servers leave the roles and RabbitMQ users of each other alone."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor

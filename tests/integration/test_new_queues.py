@@ -1,7 +1,5 @@
 """Sending to a queue that another process is just creating, as right after `flowctl apply`."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 

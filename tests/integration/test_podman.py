@@ -1,7 +1,5 @@
 """The images that tests run containers from hold what the packages of this machine do."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

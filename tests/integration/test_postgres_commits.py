@@ -1,7 +1,5 @@
 """What a worker commits is one statement to Postgres, as long as nothing of it is known."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from functools import partial

@@ -1,7 +1,5 @@
 """`doctor` names the settings of Postgres with which results can be lost, and damaged pages."""
 
-from __future__ import annotations
-
 from contextlib import closing
 from pathlib import Path
 

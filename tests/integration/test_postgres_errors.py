@@ -1,7 +1,5 @@
 """What Postgres can never store is reported as bad input, and not repeated."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """A database that a dump moved to a new server, whose transaction IDs begin low again."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 

@@ -1,7 +1,5 @@
 """A Postgres that restarts, dies, or loses an answer: the store goes on by itself."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

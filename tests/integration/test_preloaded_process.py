@@ -1,7 +1,5 @@
 """Workers that are forked look to an agent like those that it starts as programs."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

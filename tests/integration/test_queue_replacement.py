@@ -1,7 +1,5 @@
 """Replacing a queue on a real RabbitMQ: only while nobody uses it, and without losing a message."""
 
-from __future__ import annotations
-
 import threading
 import uuid
 from collections.abc import Iterator

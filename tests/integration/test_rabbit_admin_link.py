@@ -1,7 +1,5 @@
 """The connection for administration is closed while it is unused, and opened again unnoticed."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

@@ -1,7 +1,5 @@
 """What only RabbitMQ does: its topology, its errors, its windows. What both do is in conformance."""
 
-from __future__ import annotations
-
 import logging
 import re
 import time

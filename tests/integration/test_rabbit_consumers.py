@@ -1,7 +1,5 @@
 """How subscriptions and readers use RabbitMQ's consumers. Each test checks the invariant on the wire."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager

@@ -1,7 +1,5 @@
 """RabbitMQ is killed, stopped, hung and starved under traffic; what was confirmed is never lost."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from threading import Event, Thread
 

@@ -1,7 +1,5 @@
 """What a worker with many queues requests from RabbitMQ."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The network between us and RabbitMQ is cut, or swallows everything in silence."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from urllib.parse import urlsplit

@@ -3,8 +3,6 @@
 Each test has a worker in each state on that node, because a node takes long to start again.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor

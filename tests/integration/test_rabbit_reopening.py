@@ -1,7 +1,5 @@
 """The timer that reopens a closed channel may end just when a new connection opens its own."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing
 from typing import Any

@@ -1,7 +1,5 @@
 """Looking at messages and moving them leaves no trace that a worker or the broker would act on."""
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import Iterator
 from typing import Any

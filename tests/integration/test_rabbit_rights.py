@@ -1,7 +1,5 @@
 """A right that RabbitMQ refuses is reported at once, with the name of the resource and the user."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """RabbitMQ over TLS: data that the socket has delivered may still wait inside of the TLS layer."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 import subprocess

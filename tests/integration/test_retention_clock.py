@@ -1,7 +1,5 @@
 """Retention does not rely on a reading of the database's clock that is some seconds old."""
 
-from __future__ import annotations
-
 import time
 from datetime import timedelta
 

@@ -1,8 +1,6 @@
 """Several schedulers over one database: one leads, whatever happens to it another follows, and
 nothing is placed or fired twice. Real processes, ended by pid."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """The sends of a program while its database or its broker refuses connections, or hangs."""
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 import os
@@ -107,7 +105,7 @@ def interrupt(proxy: Proxy, fault: str) -> None:
 def works(act: Callable[[], object]) -> bool:
     try:
         act()
-    except (BrokerUnavailable, StateUnavailable):
+    except BrokerUnavailable, StateUnavailable:
         return False
     return True
 

@@ -1,7 +1,5 @@
 """`status`, `doctor` and alerts name the members of replicated servers that are missing or lag."""
 
-from __future__ import annotations
-
 import errno
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """URLs that list the nodes of a RabbitMQ cluster, or a Postgres primary and its standby."""
 
-from __future__ import annotations
-
 import socket
 import time
 from collections.abc import Iterator

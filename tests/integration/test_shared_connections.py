@@ -1,7 +1,5 @@
 """The workers of one agent share their connections to Postgres."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

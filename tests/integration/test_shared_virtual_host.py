@@ -1,7 +1,5 @@
 """Accounts and the queues of other applications: flowctl names what they can use, and a virtual host protects it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

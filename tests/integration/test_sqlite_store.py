@@ -1,7 +1,5 @@
 """SQLite under several processes: writers that block, die and fork."""
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import subprocess

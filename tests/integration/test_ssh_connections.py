@@ -1,7 +1,5 @@
 """Connections to real ssh servers, configured in `~/.ssh/config` as for `ssh`."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -1,7 +1,5 @@
 """The script of a member's timer, on a real primary and standby; only `patronictl` is replaced."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The daemons start while the servers are down, tell systemd so, and work once they are back."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """A message that a live worker may hold, or that waits somewhere, does not count as stranded."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path

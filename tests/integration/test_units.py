@@ -1,7 +1,5 @@
 """The systemd units, as systemd reads and judges them."""
 
-from __future__ import annotations
-
 import re
 from configparser import ConfigParser
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A worker that starts while it cannot reach a server waits for the server, and is no crash."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """The roster with real processes: start, find again, let go; strangers are never touched."""
 
-from __future__ import annotations
-
 import os
 import select
 import signal

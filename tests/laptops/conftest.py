@@ -1,7 +1,5 @@
 """A developer's machine: simulated, or the Python for Windows that `WINDOWS_PYTHON` names."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -4,8 +4,6 @@
 systems have.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What a developer does on macOS and Windows: send, test, run locally and steer a cluster on Linux."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from dataclasses import replace

@@ -3,8 +3,6 @@
 As a program, this prints the packages that `.ci/libraries` installs from PyPI.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

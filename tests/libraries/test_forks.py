@@ -1,7 +1,5 @@
 """Real libraries in real executors, with and without `fork_executors`; prints the manual's table."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from importlib.metadata import distributions
 from pathlib import Path

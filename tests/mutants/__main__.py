@@ -6,8 +6,6 @@ and counts a timeout as noticed. Their operators need libcst or parso, and do no
 expression to another value, which saves most of the runs here.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import random

@@ -14,8 +14,6 @@
 Constants of modules and the text of SQL statements are not changed.
 """
 
-from __future__ import annotations
-
 import ast
 import copy
 from collections import defaultdict
@@ -178,7 +176,7 @@ def _other_calls(node: ast.Call, defaults: Defaults) -> Iterator[Edit]:
 def _argument_probe(argument: ast.expr, defaults: list[ast.expr]) -> Probe:
     try:
         (default,) = {ast.literal_eval(default) for default in defaults}
-    except (ValueError, TypeError):  # it is computed or mutable, or the definitions differ
+    except ValueError, TypeError:  # it is computed or mutable, or the definitions differ
         return Probe(argument)
     return Probe(argument, "argument", (default,))
 

@@ -1,7 +1,5 @@
 """A child process that imports other code in place of some modules, and runs cases with it."""
 
-from __future__ import annotations
-
 import importlib
 import marshal
 import os
@@ -101,7 +99,7 @@ def _receive(connection: Connection, process: subprocess.Popen, timeout: float) 
         raise Undecided(f"no result within {timeout:g} s")
     try:
         return connection.recv()
-    except (EOFError, ConnectionError):
+    except EOFError, ConnectionError:
         raise Undecided(f"the process ended with status {process.wait()}") from None
 
 

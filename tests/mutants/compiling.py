@@ -1,7 +1,5 @@
 """Compiles copies of modules, with changes or with their probes. The parsed source stays as it is."""
 
-from __future__ import annotations
-
 import ast
 import copy
 import marshal

@@ -1,7 +1,5 @@
 """The parts of a module that may be changed: the bodies of functions, without logging, texts and annotations."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

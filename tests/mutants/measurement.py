@@ -1,7 +1,5 @@
 """Finds out which changes the cases of a suite notice."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor

@@ -4,8 +4,6 @@ A case in which a change makes no difference at its own place cannot notice it, 
 notes a difference.
 """
 
-from __future__ import annotations
-
 import operator
 from typing import Any
 

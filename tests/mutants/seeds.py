@@ -1,7 +1,5 @@
 """The seeds of the simulation as the cases of a measurement. Only child processes import this module, and so the engine."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from tests.mutants.child import Cases, Runner

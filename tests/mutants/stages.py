@@ -1,7 +1,5 @@
 """Which seeds and tests count, in the order in which they get the changes: the most useful for their CPU time first."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

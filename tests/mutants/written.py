@@ -1,7 +1,5 @@
 """Written tests as the cases of a measurement. The arguments of the suite are those of pytest."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from functools import partial
 from itertools import zip_longest

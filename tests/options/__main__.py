@@ -5,8 +5,6 @@ line the other options of its command, and prints those that make no difference.
 be implied by the line, or select all of the sample; any other belongs into `cli/frame/effects.py`.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from pathlib import Path

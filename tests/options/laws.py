@@ -1,7 +1,5 @@
 """What must hold for the options of each command line; a law yields its violations."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

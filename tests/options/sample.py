@@ -1,7 +1,5 @@
 """The cluster of the trials: the networks shop and depot, each with an object of every kind."""
 
-from __future__ import annotations
-
 import json
 from datetime import timedelta
 from hashlib import blake2s

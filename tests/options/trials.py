@@ -4,8 +4,6 @@ Time and random numbers repeat, so two outcomes differ only if their command lin
 Pauses take no time, and a command that follows changes gets Ctrl-C.
 """
 
-from __future__ import annotations
-
 import functools
 import io
 import os

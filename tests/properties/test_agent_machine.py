@@ -5,8 +5,6 @@ deployment, nothing but our own processes signalled, nothing started that was no
 from anywhere, once people and faults are quiet, everything converges.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import msgspec

@@ -1,7 +1,5 @@
 """The short way onto the wire and off it is the long way of pika, byte by byte."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

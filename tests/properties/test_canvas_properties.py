@@ -1,7 +1,5 @@
 """The law of canvases: any tree comes to what plain Python makes of it, in whatever order steps end."""
 
-from __future__ import annotations
-
 from collections import Counter
 from itertools import count
 

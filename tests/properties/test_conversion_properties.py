@@ -1,7 +1,5 @@
 """Values of generated types arrive equal and with equal types, or their send is refused or warns."""
 
-from __future__ import annotations
-
 import collections
 import dataclasses
 import datetime as dt
@@ -187,7 +185,7 @@ def test_no_value_changes_silently(kind: Kind, data: Any) -> None:
         try:
             found = converter(kind.hint)
             written = found.dump(value)
-        except (Mismatch, UserWarning):
+        except Mismatch, UserWarning:
             return
     arrived = found.load(json.loads(json.dumps(written, allow_nan=False)))
     assert described(arrived) == described(value)

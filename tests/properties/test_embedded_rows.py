@@ -1,7 +1,5 @@
 """The embedded broker's rows against a model of lists, under any order of acts."""
 
-from __future__ import annotations
-
 import sqlite3
 import tempfile
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Forms show any network so that each text, typed again, changes nothing."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import HealthCheck, given, settings
 

@@ -1,7 +1,5 @@
 """Generated frames of pandas arrive equal, and with equal types."""
 
-from __future__ import annotations
-
 import datetime as dt
 from collections import OrderedDict
 from typing import Any

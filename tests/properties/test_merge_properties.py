@@ -4,8 +4,6 @@ The files change what an export shows, which is under `processors`. `test_mergin
 examples for the top level of a later file, which an export does not have.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Moves converge, come to rest, and keep every processor served, in fleets drawn from seeds."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from itertools import product

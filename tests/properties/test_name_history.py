@@ -1,7 +1,5 @@
 """After any renamings, moves, additions and removals, names and keys lead to the object that they meant."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

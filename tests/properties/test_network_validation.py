@@ -1,7 +1,5 @@
 """A network is validated without its text exactly as its text is."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

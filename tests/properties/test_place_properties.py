@@ -1,7 +1,5 @@
 """What must hold of every plan, whatever the fleet looks like."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter, defaultdict
 

@@ -1,7 +1,5 @@
 """What is dumped is read back as the same values, and a diff carried out gives what was wanted."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

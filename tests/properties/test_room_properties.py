@@ -1,7 +1,5 @@
 """Making room, against an exhaustive search, and while copies and releases come and go."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """A simulated year: every due time fires once, however often and when anybody looks."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

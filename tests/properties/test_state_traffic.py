@@ -1,8 +1,6 @@
 """Any order of outcomes, repeats, confirmations and claims: each call has one outcome, and what it
 sends on is in the outbox until it was confirmed."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from datetime import timedelta

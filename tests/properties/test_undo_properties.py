@@ -1,7 +1,5 @@
 """Whatever a person does, undo gives back exactly what was there, and redo what had become of it."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Whatever users do, each version keeps the recipe that the network had, and restoring returns to it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """A part of a picture is the same whether only this part is drawn or everything."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

@@ -5,8 +5,6 @@ docs/reference/releases.md. The delays of the stored work end within three minut
 tests wait for them.
 """
 
-from __future__ import annotations
-
 import argparse
 import gzip
 import shutil

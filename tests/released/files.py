@@ -11,8 +11,6 @@ The files beside these folders are special cases, which `python -m tests.release
 a history of changes with a network as a processor.
 """
 
-from __future__ import annotations
-
 import tarfile
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An installation that is run by the code of a release, from the history of this repository."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Rows of `flowctl ls`, in the form in which `Work` describes what waits."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

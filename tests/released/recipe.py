@@ -1,7 +1,5 @@
 """The recipe of the stored installations, with the keys that each release has."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """The releases of flowctl, read from their table in the manual."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import NamedTuple

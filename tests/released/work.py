@@ -4,8 +4,6 @@ The stored files contain the results of these definitions. After a change of one
 all releases again; a new kind of work only needs `since`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

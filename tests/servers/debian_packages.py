@@ -1,7 +1,5 @@
 """Root file systems for container images, from the Debian packages of this machine: no registry is needed."""
 
-from __future__ import annotations
-
 import fcntl
 import hashlib
 import io

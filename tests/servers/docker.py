@@ -1,7 +1,5 @@
 """A private docker daemon for tests, with storage and a network of its own; it ends with this process."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import tempfile

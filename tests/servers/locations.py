@@ -1,7 +1,5 @@
 """Where RabbitMQ and Postgres are installed."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

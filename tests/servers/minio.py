@@ -1,7 +1,5 @@
 """A private MinIO server: own port and folder, loopback only, ended by pid."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess
@@ -77,7 +75,7 @@ class MinioServer:
             try:
                 if not client.list_buckets()["Buckets"]:
                     client.create_bucket(Bucket=BUCKET)
-            except (BotoCoreError, ClientError):
+            except BotoCoreError, ClientError:
                 return False
         return True
 

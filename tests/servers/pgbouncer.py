@@ -1,7 +1,5 @@
 """A private PgBouncer in transaction mode before a Postgres of the tests; ended by pid."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 import subprocess

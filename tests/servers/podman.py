@@ -4,8 +4,6 @@ A guardian shell waits for the end of this process, in whatever way. Then it rem
 and the folder.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A private podman whose containers are started by its API service, as with the unit flowctl-podman."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 

@@ -5,8 +5,6 @@ the pid: when this process ends, in whatever way, the guardian's standard input 
 the server and removes the folder.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

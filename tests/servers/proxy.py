@@ -1,7 +1,5 @@
 """A TCP proxy that can be cut, stalled, or made to swallow bytes in silence."""
 
-from __future__ import annotations
-
 import selectors
 import socket
 from threading import Event, Thread

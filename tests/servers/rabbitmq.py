@@ -4,8 +4,6 @@ A guardian shell holds the pids: when this process ends, in whatever way, the gu
 input closes and it kills the node and its epmd and removes the folder.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """A private RabbitMQ cluster of three nodes, configured as docs/reference/servers.md recommends."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 

@@ -1,7 +1,5 @@
 """A private Redis server for `make bench`: own port and folder, loopback only, ended by pid."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 import subprocess

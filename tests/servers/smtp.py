@@ -1,7 +1,5 @@
 """An SMTP server (aiosmtpd) on loopback."""
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ Whoever comes in is the user who runs the tests, with an environment in which pi
 needs without fetching it.
 """
 
-from __future__ import annotations
-
 import os
 import pwd
 import socket

@@ -1,7 +1,5 @@
 """Images that stand in for those of registries: Python, Postgres and RabbitMQ, from Debian's packages."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """`make simulate`: generated flows against docs/reference/flows.md. See README.md."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

@@ -3,8 +3,6 @@
 The user reads only texts, and runs their commands through the real command line. Each must be accepted, and must help.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from contextlib import suppress

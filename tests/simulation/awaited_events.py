@@ -4,8 +4,6 @@ The order in which they meet is open, so no interpreter predicts the results. Th
 event with the results of all waits. In the kind `late-daemons`, events are sent during outages of all daemons.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 Many rules apply only where several of these meet, and the independent choices of the other grammars rarely get there.
 """
 
-from __future__ import annotations
-
 from copy import deepcopy
 from dataclasses import replace
 from random import Random

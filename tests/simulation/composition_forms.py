@@ -1,7 +1,5 @@
 """Names the forms of composition that run in a flow, so that a test can count them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from tests.simulation.compositions import Composition, Failed

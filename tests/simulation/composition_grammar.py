@@ -3,8 +3,6 @@
 The tasks keep their keys and plugs, so compositions meet everything that a task can meet.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from random import Random
 from typing import Any

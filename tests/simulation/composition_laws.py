@@ -1,7 +1,5 @@
 """The laws of compositions that the calls in the ledger do not show: results for programs, and the order around failures."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator
 

@@ -6,8 +6,6 @@ A composition is evaluated from its root, as an expression is. It remembers each
 after a retry runs only the steps that have failed or were not reached.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass, replace
 from itertools import pairwise

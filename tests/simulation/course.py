@@ -1,7 +1,5 @@
 """The course of a simulation, the same for local runs and clusters: send, rest, check, repair, retry, rest, check."""
 
-from __future__ import annotations
-
 import traceback
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """The law of a limit that covers compositions: no step or handler of one runs while an earlier one has the place."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from itertools import pairwise

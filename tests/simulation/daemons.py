@@ -1,7 +1,5 @@
 """Runs flows on a cluster of real daemons. Starting a worker takes a second, so the flows of a round share theirs."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 import threading

@@ -1,7 +1,5 @@
 """Calls, messages and forks: "Plugs and positions" and "Joins" of docs/reference/flows.md."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Unlike an operation, a disturbance changes what the flow computes. It is noted w
 that it has ended that target and nothing else.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from copy import deepcopy
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 All ways to retry must have the result of `flowctl errors retry --all`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The events of a call agree with the ledger and with its record: "Events" of docs/reference/records.md."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from datetime import datetime

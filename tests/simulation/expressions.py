@@ -1,7 +1,5 @@
 """Writes compositions in Python, as users do. Generated functions and programs evaluate the text that a report prints."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Draws options of the sends of tasks, `covers: composition`, other ways to retry, and commands after the end."""
 
-from __future__ import annotations
-
 from collections import Counter
 from copy import deepcopy
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The functions of generated flows, as they run in executors. Each attempt appends a line to the ledger of its flow."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Draws flows. Each shape takes the open ends before it, and returns the open ends behind it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from copy import deepcopy
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A generated flow: sockets, plugs and sends. It imports nothing of flowctl."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any

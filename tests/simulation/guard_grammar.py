@@ -1,7 +1,5 @@
 """Draws `catch`, `always`, kept failures, delays, priorities and a deadline into the compositions of a flow."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from dataclasses import replace
 from itertools import count

@@ -1,7 +1,5 @@
 """The laws of `catch` and `always`: work that has begun is complete or cleaned up, and none follows its clean-up."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 

@@ -1,7 +1,5 @@
 """Local runs that operations interrupt: after drawn calls, and at drawn moments at which all work waits."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from copy import deepcopy

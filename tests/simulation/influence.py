@@ -1,7 +1,5 @@
 """Which sockets an event at another socket can influence, read from the shape of a flow alone."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from tests.simulation.graph import GUARDS, Flow, Node

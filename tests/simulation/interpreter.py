@@ -5,8 +5,6 @@ all that comes before them is at rest. `compositions.py` evaluates compositions 
 `Unspecified` is raised where the page allows several results.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from copy import copy

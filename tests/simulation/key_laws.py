@@ -3,8 +3,6 @@
 They read the ledger up to the first rest, since a retry by hand is exempt from several.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator
 from itertools import combinations, pairwise

@@ -5,8 +5,6 @@ the tests of seeds accept them, and `make simulate` counts them under the name o
 still show its fault, so a repair of the engine must delete the entry.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The laws that compare a flow at rest with the interpreter. Each yields what contradicts it."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from itertools import combinations

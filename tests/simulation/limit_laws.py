@@ -4,8 +4,6 @@ After each step, the law notes which calls are held. At rest, the ledger must gi
 to the start of each: a full partition, the rate of the partition, or a processor without a free executor.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING
 

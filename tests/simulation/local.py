@@ -1,7 +1,5 @@
 """Runs a flow in this process, with a drawn order of delivery and a simulated clock."""
 
-from __future__ import annotations
-
 import logging
 import sqlite3
 import tempfile

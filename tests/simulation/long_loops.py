@@ -1,7 +1,5 @@
 """Gives a few flows a loop of hundreds of rounds, because a fault may show only at such a depth."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from random import Random
 

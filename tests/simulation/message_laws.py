@@ -1,7 +1,5 @@
 """Each message has the attributes of its run and of its rules, as `flowctl queue peek` shows them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from flowctl.model.addresses import is_dead

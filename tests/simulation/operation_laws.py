@@ -3,8 +3,6 @@
 Each law surrounds the operation, and raises `AssertionError`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """What operators do at a drawn moment of a flow. None of it may change what the flow computes."""
 
-from __future__ import annotations
-
 import io
 import json
 from collections import Counter

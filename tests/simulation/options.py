@@ -3,8 +3,6 @@
 Each flow has only a few kinds of them, but often several times, so that these meet each other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from random import Random
 from typing import Any

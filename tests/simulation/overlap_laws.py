@@ -1,7 +1,5 @@
 """With `overlap: skip` or `queue-one`, a schedule starts a run if and only if the previous one has ended."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from tests.simulation.influence import behind_joins

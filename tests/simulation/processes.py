@@ -1,7 +1,5 @@
 """Runs jobs in child processes, and ends them on time. A pool could not end one job, or report whose process has died."""
 
-from __future__ import annotations
-
 import multiprocessing
 import signal
 import time
@@ -95,7 +93,7 @@ class _Child:
         try:
             while not job.is_finished and self.connection.poll():
                 self._receive(self.connection.recv())
-        except (EOFError, ConnectionError):
+        except EOFError, ConnectionError:
             self.is_spent = True
             self.process.join(GRACE)
             job.fail("process has died", f"exit code {self.process.exitcode}")

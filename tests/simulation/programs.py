@@ -1,7 +1,5 @@
 """A program that sends a composition, and reads its result."""
 
-from __future__ import annotations
-
 from flowctl.client.compositions import canvas_of
 from flowctl.client.values import payload, value_of
 from flowctl.model.calls.messages import SendOptions

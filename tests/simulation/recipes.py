@@ -1,7 +1,5 @@
 """Writes flows as recipes. Several flows can share networks and processors, and so the workers of real daemons."""
 
-from __future__ import annotations
-
 import sysconfig
 from collections import defaultdict
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """The records of a flow agree with the ledger, and with each other: see docs/reference/records.md."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from datetime import timedelta

@@ -3,8 +3,6 @@
 The laws over these values are pure.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from contextlib import suppress
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The law for refusals: `plan` refuses a flow only for one of these reasons, and only if it applies."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from tests.simulation.graph import Flow, Plug

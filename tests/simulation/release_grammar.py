@@ -1,7 +1,5 @@
 """Draws the history of a repository, with the jobs, operators' changes and verdicts between its commits."""
 
-from __future__ import annotations
-
 import copy
 import json
 from dataclasses import dataclass, field

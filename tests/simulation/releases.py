@@ -4,8 +4,6 @@ Plans, transactions and assignments are real. Executors are replaced by their on
 code that they have loaded until the version of their processor changes.
 """
 
-from __future__ import annotations
-
 import json
 import tempfile
 from collections.abc import Iterator

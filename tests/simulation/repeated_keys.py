@@ -3,8 +3,6 @@
 A repeat must return the first call. The laws of the ledger notice if anything runs again.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 from flowctl.errors import Refused

@@ -1,7 +1,5 @@
 """Counts outcomes, and describes failures."""
 
-from __future__ import annotations
-
 import re
 import signal
 from collections import Counter, defaultdict

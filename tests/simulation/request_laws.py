@@ -4,8 +4,6 @@ No function may start for a send before the requests, and nothing of such a send
 Another tenant, and a later send of the same tenant, are not concerned.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from random import Random

@@ -5,8 +5,6 @@ A key must start one new run if its first call has no result, and none if its ru
 Nothing of a replaced run may run again, and no failure is settled by two repairs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace

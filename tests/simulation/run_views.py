@@ -1,7 +1,5 @@
 """What `wait run`, `run_result` and `find` report about a run, through the services behind them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -98,7 +96,7 @@ class RunViews:
         control = self._control
         try:
             call = run_results.only_call(control, self._run, sockets.find(control, address))
-        except (Refused, CallFailed):
+        except Refused, CallFailed:
             return None
         answer = results.recorded_outcome(control, call)  # a round has the outcome of its loop
         return None if answer.failure else values.text(value_of(answer.result, control))

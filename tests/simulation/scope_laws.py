@@ -4,8 +4,6 @@ The interpreter computes each run as if nothing had disturbed it. The sockets th
 exactly those calls, and the others no calls besides them, unless they are meant to continue without a lost value.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress

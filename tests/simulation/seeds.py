@@ -1,7 +1,5 @@
 """The seeds that the tests run. `test_flows.py` runs them, and `make mutants` measures them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """What a user does after the last rest: replays, sends with used keys, and retention. Each yields the laws that it breaks."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from random import Random

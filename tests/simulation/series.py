@@ -3,8 +3,6 @@
 The seeds of `seeds.py` must keep their flows. So a new way to draw is a new kind.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from tests.simulation.advice_laws import draw_troubled, with_advice

@@ -1,7 +1,5 @@
 """Divides the time among the kinds of flows, by the time that they have taken so far."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 STEPPED = {

@@ -1,7 +1,5 @@
 """Makes a failing flow as small as possible, and describes it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from copy import deepcopy
 from dataclasses import fields, replace

@@ -4,8 +4,6 @@ At drawn steps, a user looks at one run in one view. A report that it has ended 
 ledger refutes if a function of the run starts later. At rest, the user looks at all runs in all views.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from random import Random
 from typing import TYPE_CHECKING, NamedTuple

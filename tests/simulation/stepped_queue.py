@@ -1,7 +1,5 @@
 """The workers of a local run, between whose steps a user can look and act."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from agentd.local.local_queue import LocalQueue

@@ -3,8 +3,6 @@
 `record_laws.py` ties those records to the ledger.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

@@ -4,8 +4,6 @@ In a local run, functions take no time, so a call that no rule holds back starts
 has the lower bounds that also hold on daemons.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """One flow on a local run or a cluster: what users do to it, through the services of the commands, and what they see."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Callable

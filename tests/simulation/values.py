@@ -5,8 +5,6 @@ an empty list or a schedule. Its `number` selects from the tables of nodes, `key
 of limits. `laps` ends a loop of plugs, and `round` that of a task which calls itself.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from typing import Any, NamedTuple

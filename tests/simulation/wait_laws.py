@@ -3,8 +3,6 @@
 At drawn steps of a local run, they are compared with the lists of approvals, held calls and delayed messages.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 from typing import TYPE_CHECKING

@@ -3,8 +3,6 @@
 In CI a skipped test fails.
 """
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from collections.abc import Generator

@@ -12,8 +12,6 @@ Each test is in exactly one part. The first rule that applies decides:
 8. otherwise `quick`.
 """
 
-from __future__ import annotations
-
 import faulthandler
 from functools import cache
 from pathlib import Path

@@ -3,8 +3,6 @@
 They do not fail, because the time of a test depends on the machine and on what ran before it.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Generator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Accounts on a real Postgres: a database whose owner is no superuser, and logins of its accounts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
 from datetime import UTC, datetime

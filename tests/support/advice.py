@@ -1,7 +1,5 @@
 """Finds the commands in a sentence of flowctl, and parses or runs them with the real tree of commands."""
 
-from __future__ import annotations
-
 import io
 import re
 import shlex

@@ -8,8 +8,6 @@ The playbook plays the daemon and the host: it remembers what was ordered and an
 Beats are kept aside in `beats` and `seen`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The alerts of a cluster without daemons."""
 
-from __future__ import annotations
-
 from flowctl.features.alerts.services import alerts
 from flowctl.features.monitoring.jobs.alerts import AlertMonitor
 from flowctl.features.monitoring.jobs.event_adaptors import Adaptors

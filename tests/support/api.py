@@ -1,7 +1,5 @@
 """Runs `flowctl serve` as a process, and sends requests to it."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

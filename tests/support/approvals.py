@@ -1,7 +1,5 @@
 """Calls that arrive at an approval or an event, without a worker."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from msgspec import structs

@@ -1,7 +1,5 @@
 """Messages and options in which no field has its default, derived from their declarations."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Any
 

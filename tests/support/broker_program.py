@@ -5,8 +5,6 @@ python -m tests.support.broker_program hold URL QUEUE N      takes N, acknowledg
 python -m tests.support.broker_program work URL QUEUE N      appends each body to $LOG, then acknowledges
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

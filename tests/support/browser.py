@@ -1,7 +1,5 @@
 """A real browser without a window, told what to do over its own line (the DevTools protocol)."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

@@ -1,7 +1,5 @@
 """Reads the keys of the table `dropped`, for tests of what writes and deletes them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from flowctl.state.store import Store

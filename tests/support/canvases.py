@@ -1,7 +1,5 @@
 """Canvases for tests: small trees, and a worker that plays all of their steps by plain functions."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections.abc import Callable, Sequence

@@ -3,8 +3,6 @@
 The cluster plays systemd: a daemon that ends is started again. Everything it starts is ended by pid.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -4,8 +4,6 @@ These are functions of `request`, because a fixture has only one scope, and a mo
 stop the cluster of one back end before it starts that of the next.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

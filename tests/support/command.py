@@ -1,7 +1,5 @@
 """Runs `flowctl` as a person does: the real program in a home of its own."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

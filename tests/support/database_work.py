@@ -1,7 +1,5 @@
 """Counts the work of a database, which unlike its time does not depend on the machine."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from flowctl.state.db.drivers import Mode

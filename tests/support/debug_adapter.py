@@ -1,7 +1,5 @@
 """Drives debugpy as VS Code does: by the Debug Adapter Protocol, with one session for each process."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import queue

@@ -1,7 +1,5 @@
 """Graphs for tests of pictures, and what a picture of them must say."""
 
-from __future__ import annotations
-
 from collections import Counter
 from datetime import UTC, datetime
 

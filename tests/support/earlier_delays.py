@@ -1,7 +1,5 @@
 """Delays messages inside the brokers, as releases before the table of timers did."""
 
-from __future__ import annotations
-
 import sqlite3
 import time
 import warnings

@@ -1,7 +1,5 @@
 """What a user does in the editor of the cockpit, and with the question after it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from flowctl.tui.main_screen import MainScreen

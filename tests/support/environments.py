@@ -1,7 +1,5 @@
 """Programs with packages that do not fit to ours: each set in an environment of its own."""
 
-from __future__ import annotations
-
 import fcntl
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A crew with real executors, without the rest of a worker."""
 
-from __future__ import annotations
-
 import selectors
 import sys
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Small generated clusters, and the best that any planner can do with them."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter, deque
 from collections.abc import Iterator

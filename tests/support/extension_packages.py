@@ -1,7 +1,5 @@
 """Packages with extensions, as an installer leaves them in a folder of the path."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from pathlib import Path

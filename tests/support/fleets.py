@@ -1,7 +1,5 @@
 """Builders of fleets for tests: every field has a value, the test names those it is about."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 

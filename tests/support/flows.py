@@ -1,7 +1,5 @@
 """Small flows for tests: processors, sockets, plugs, messages and what the worker makes of them."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A pool of real executors with `fork_executors`, whose task evaluates its input."""
 
-from __future__ import annotations
-
 import ctypes
 import ctypes.util
 import json

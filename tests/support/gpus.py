@@ -1,7 +1,5 @@
 """A program that prints what `nvidia-smi` prints for the options that agents use."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 OPTIONS = "--query-gpu=index,uuid,memory.total --format=csv,noheader,nounits"

@@ -2,8 +2,6 @@
 holds is counted.
 """
 
-from __future__ import annotations
-
 import functools
 import gc
 import json

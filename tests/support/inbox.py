@@ -1,7 +1,5 @@
 """What the tests of brokers share: messages, a place that collects deliveries, bounded waits."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence

@@ -4,8 +4,6 @@ Daemons, commands and the sender are processes, and the database is read with SQ
 can come from another Python environment.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Says where accepted calls are that have no result: in the database, a queue or a ledger."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 _SHOWN = 20

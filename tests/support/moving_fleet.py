@@ -1,7 +1,5 @@
 """A fleet with simulated agents and time, under the pure planner of moves."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 

@@ -1,7 +1,5 @@
 """What tests need of the machine; `tests/suite/left_out.py` reports the tests that lack it."""
 
-from __future__ import annotations
-
 import os
 import shutil
 

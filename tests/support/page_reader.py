@@ -1,7 +1,5 @@
 """Enters the examples of a page of the manual, as a reader would, and compares what they print."""
 
-from __future__ import annotations
-
 import doctest
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The pages of the documentation, for tests that read them or run their examples."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

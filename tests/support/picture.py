@@ -3,8 +3,6 @@ cell by cell, to the card it comes from. Knows characters, not coordinates; only
 for labels are told, because a label may hold any character.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field

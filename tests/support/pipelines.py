@@ -3,8 +3,6 @@
 The caller selects the jobs; conditions, actions and the installation of packages do not run.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

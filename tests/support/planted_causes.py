@@ -1,7 +1,5 @@
 """Simulated orders whose failures have a known cause, or none: for the tests and the bench of `errors explain`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta

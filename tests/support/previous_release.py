@@ -1,7 +1,5 @@
 """Earlier releases, installed from the history of this repository and run in separate processes."""
 
-from __future__ import annotations
-
 import atexit
 import json
 import os

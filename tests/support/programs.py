@@ -1,7 +1,5 @@
 """Starts `tests.support.broker_program` and reads what it says; nothing of it outlives the test."""
 
-from __future__ import annotations
-
 import os
 import select
 import signal

@@ -1,7 +1,5 @@
 """Project directories for tests."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The reference of the Python interface, from the signatures and docstrings of the public names."""
 
-from __future__ import annotations
-
 import ast
 import inspect
 import re

@@ -1,7 +1,5 @@
 """Simulated releases: seeded traffic for both sides of a canary, judged as the scheduler does."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from random import Random
 from typing import NamedTuple

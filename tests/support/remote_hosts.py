@@ -1,7 +1,5 @@
 """Two hosts behind real ssh servers, and a client that sends calls to them without a pause."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A git repository in a folder."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Applications at work, without daemons: an order flow, and one of many tasks with one that takes all time."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """A network in the middle of its day, for pictures: agents, workers, calls, messages, trouble."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """A whole embedded flowctl without processes, for tests of the scheduler's parts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

@@ -7,8 +7,6 @@ def test_x(home):
     home.play(play)
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -1,7 +1,5 @@
 """Stores for tests, and the values that tests put into them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import closing
 from datetime import UTC, datetime

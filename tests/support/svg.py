@@ -10,8 +10,6 @@ leave gaps between them or lack them; their characters stay in the text, invisib
     <text y="50"> <tspan class="c5fafff-b" x="9">NAME</tspan>   <tspan class="cafd7ff" x="72">orders</tspan></text>
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """What systemd says about unit files."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Observes which transactions a store begins."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from flowctl.state.db.drivers import Mode

@@ -6,8 +6,6 @@ server of this test process, and ends as the forked command does. `start_daemon`
 scheduler. Where Python itself would read the environment differently, a new Python is started.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import ctypes

@@ -1,7 +1,5 @@
 """Servers on loopback that run in a thread; the HTTP server sends any bytes, also invalid ones."""
 
-from __future__ import annotations
-
 import http.client
 import ssl
 import threading

@@ -1,7 +1,5 @@
 """A package that is nowhere but in a folder: installers are tried without an index of the world."""
 
-from __future__ import annotations
-
 import zipfile
 from pathlib import Path
 

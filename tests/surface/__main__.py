@@ -1,7 +1,5 @@
 """Add what is new to released.json: `python -m tests.surface`."""
 
-from __future__ import annotations
-
 import json
 import tempfile
 from pathlib import Path

@@ -3,8 +3,6 @@
 `python -m tests.surface` adds what is new to released.json. Nothing is ever removed from it.
 """
 
-from __future__ import annotations
-
 import inspect
 import json
 import re
@@ -126,7 +124,7 @@ def _members(path: str, thing: Any) -> Iterator[str]:
 def _parameters(function: Any) -> list[str]:
     try:
         return [name for name in inspect.signature(function).parameters if name != "self"]
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return []
 
 

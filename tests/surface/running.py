@@ -1,7 +1,5 @@
 """A running flowctl in which every listing has a row."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path

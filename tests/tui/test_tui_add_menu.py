@@ -1,7 +1,5 @@
 """The list that `A` opens: processors without code, programs, and entries of the library."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

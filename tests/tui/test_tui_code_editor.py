@@ -1,7 +1,5 @@
 """Where code is typed: in the editor of the cockpit, or from there in that of the user."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 

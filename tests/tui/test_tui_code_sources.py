@@ -1,7 +1,5 @@
 """Processors from git repositories: their modules and functions are listed while one is added."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

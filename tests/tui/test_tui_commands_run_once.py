@@ -1,7 +1,5 @@
 """A command that is typed after a colon runs once, whatever is looked at afterwards."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

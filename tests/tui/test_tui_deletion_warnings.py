@@ -1,7 +1,5 @@
 """The confirmation of a deletion shows what `undo` does not restore."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.services.access import secret_values

@@ -1,7 +1,5 @@
 """The cockpit under `flowctl dev` and `flowctl demo`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from queue import SimpleQueue
 

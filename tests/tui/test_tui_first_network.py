@@ -1,7 +1,5 @@
 """A cluster without networks: the overview leads to the graph, where the first one is built."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

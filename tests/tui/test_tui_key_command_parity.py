@@ -5,8 +5,6 @@ command that the screen shows is run by the command line. What people wrote, wha
 and what the journal says must be the same. An undo must lead back.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import shlex

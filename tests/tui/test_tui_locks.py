@@ -1,7 +1,5 @@
 """The cockpit shows locks, and refuses to change what another person locked."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

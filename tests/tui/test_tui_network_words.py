@@ -1,7 +1,5 @@
 """Lines of the cockpit that request networks mean the same as after `flowctl`."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.tui.commands.commands import ChangeCommand, CommandNames, Shell, parse

@@ -1,7 +1,5 @@
 """What a new user expects of the graph: how it searches, names plugs, and keeps the cursor."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.features.graph.drawing.cursor import Item

@@ -1,7 +1,5 @@
 """The list of the actions of an object, opened and used with the mouse."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.screen import Home, Screen

@@ -1,7 +1,5 @@
 """The order of options while a user types in a list."""
 
-from __future__ import annotations
-
 from flowctl.output.render.basics.lines import line
 from flowctl.tui.commands.helping import filter_options
 

@@ -1,7 +1,5 @@
 """The graph at a past moment: chosen, stepped through, left with Esc, and unchangeable."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 import pytest

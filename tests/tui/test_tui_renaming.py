@@ -1,7 +1,5 @@
 """Renaming a network in the cockpit."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.model.cluster.access import Role

@@ -1,7 +1,5 @@
 """A condition in the graph: its functions become the routes of a router, which can be connected."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.model.local_run import Ending, Trial

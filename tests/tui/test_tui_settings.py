@@ -1,7 +1,5 @@
 """Forms in the graph: the network, everything in it, and settings that need others."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

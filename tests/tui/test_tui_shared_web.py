@@ -1,7 +1,5 @@
 """The cockpit for several users in browsers, each with the rights of an API token."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

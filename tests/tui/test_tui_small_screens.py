@@ -1,7 +1,5 @@
 """On a screen of 80x24 the names of a flow can be read, with the marks of a draft."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

@@ -1,7 +1,5 @@
 """One run on the screen and on a terminal: folded, searched, and changed from its rows."""
 
-from __future__ import annotations
-
 import os
 import pty
 import subprocess

@@ -1,7 +1,5 @@
 """The API and the cockpit in a browser with a certificate."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import ssl

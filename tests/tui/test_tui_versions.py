@@ -1,7 +1,5 @@
 """The versions of a network: opened from it, compared and restored, in a terminal of 80x24."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

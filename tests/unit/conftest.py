@@ -1,7 +1,5 @@
 """What many rooms are tested with."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """An executor driven over a real socketpair, as a worker drives it."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -4,8 +4,6 @@ The input of `rows` is the expression of the exception to raise; with an empty o
 expected retries are those of `retry.on = [ConnectionError]`.
 """
 
-from __future__ import annotations
-
 import fcntl
 from pathlib import Path
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Releases with runs of several calls: seeded chains, loops and maps with known rates of faults."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from heapq import heappop, heappush
 from itertools import count

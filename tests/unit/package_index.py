@@ -1,7 +1,5 @@
 """Package indexes on loopback: `public` stands for the mirror of a host, and `private` demands a login."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """Addresses as the configurations of other programs have them mean the same here, or are refused by name."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pika

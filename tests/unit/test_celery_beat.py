@@ -1,7 +1,5 @@
 """The entries of `beat_schedule` run at the times, and with the arguments, that Celery gives them."""
 
-from __future__ import annotations
-
 import random
 from collections import defaultdict
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """The command lines of workers decide which queues share a processor."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tomllib

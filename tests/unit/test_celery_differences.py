@@ -1,7 +1,5 @@
 """`plan` lists what an application uses and flowctl treats differently, and nothing else."""
 
-from __future__ import annotations
-
 import sys
 from types import ModuleType, SimpleNamespace
 from typing import Any

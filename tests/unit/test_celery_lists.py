@@ -1,7 +1,5 @@
 """Each option and command of the installed Celery is known, so that a new one fails a test."""
 
-from __future__ import annotations
-
 import inspect
 
 import amqp

@@ -1,7 +1,5 @@
 """No form of `broker_url`, and no connection, sends a task to another broker unnoticed."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The state that the result backend reads from the record of a task."""
 
-from __future__ import annotations
-
 from celery import Celery
 
 from flowctl.celery.backend import Backend

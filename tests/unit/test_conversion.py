@@ -1,7 +1,5 @@
 """Annotations convert values to plain JSON and back, or refuse them with their place."""
 
-from __future__ import annotations
-
 import enum
 import functools
 import json

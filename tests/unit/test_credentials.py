@@ -1,7 +1,5 @@
 """A daemon that was installed with servers never starts without them."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Timeouts that the daemons read from the environment, and their signals."""
 
-from __future__ import annotations
-
 import logging
 import signal
 from collections.abc import Iterator

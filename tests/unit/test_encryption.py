@@ -1,7 +1,5 @@
 """Secrets are decrypted only with their private key, and only in their own place."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

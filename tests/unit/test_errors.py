@@ -1,7 +1,5 @@
 """Errors travel between processes, as pools and test runners send them."""
 
-from __future__ import annotations
-
 import copy
 import inspect
 import multiprocessing

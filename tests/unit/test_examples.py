@@ -1,7 +1,5 @@
 """Every example in the code gives what it says, and every public name has one that runs."""
 
-from __future__ import annotations
-
 import ast
 import doctest
 import importlib

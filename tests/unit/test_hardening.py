@@ -1,7 +1,5 @@
 """A hidden process keeps its environment to itself; read by a real process of the same user."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A flowctl that `host install` made opens the cluster of its host, and never an empty one in its place."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

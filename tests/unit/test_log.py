@@ -1,7 +1,5 @@
 """What daemons write down."""
 
-from __future__ import annotations
-
 import json
 import logging
 from datetime import UTC, datetime

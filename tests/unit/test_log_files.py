@@ -1,7 +1,5 @@
 """A process keeps its log small, and writes to the file that has its name."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable, Iterator

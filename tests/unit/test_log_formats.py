@@ -1,7 +1,5 @@
 """The formats of the daemons' logs, selected by one setting."""
 
-from __future__ import annotations
-
 import json
 import logging
 from collections.abc import Iterator

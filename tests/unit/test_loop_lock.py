@@ -1,7 +1,5 @@
 """One thread at a time acts, and others only while the owner waits."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from math import inf

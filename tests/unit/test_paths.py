@@ -1,7 +1,5 @@
 """The folders of a process, which may have no home."""
 
-from __future__ import annotations
-
 import os
 import pwd
 from pathlib import Path

@@ -36,7 +36,7 @@ class Order(SQLModel, table=True):
 
 class Team(SQLModel, table=True):
     id: int | None = sqlmodel.Field(default=None, primary_key=True)
-    members: list["Member"] = Relationship()
+    members: list[Member] = Relationship()
 
 
 class Member(SQLModel, table=True):
@@ -160,7 +160,7 @@ def test_generated_names_and_unset_fields():
     class Tree(BaseModel, alias_generator=AliasGenerator(serialization_alias=str.upper)):
         model_config = {"extra": "forbid"}
         type: str
-        children: list["Tree"] = []
+        children: list[Tree] = []
 
     tree = Tree(type="oak", children=[Tree(type="acorn")])
     assert arrival(Tree, tree).model_dump(exclude_unset=True) == tree.model_dump(exclude_unset=True)

@@ -1,7 +1,5 @@
 """Where an agent finds the keys that decrypt secrets, and how they come to another host."""
 
-from __future__ import annotations
-
 import errno
 import os
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """All settings can be read from files, and ignore the line ends of Windows."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

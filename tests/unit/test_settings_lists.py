@@ -1,7 +1,5 @@
 """Settings that are lists: words in a variable, a list or words in the configuration file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Settings in files as editors and shells save them: with marks, in UTF-16, with CRLF and blanks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

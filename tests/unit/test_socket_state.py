@@ -1,7 +1,5 @@
 """Every reason why a socket does not run reaches every reader, as its traits declare."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """SQLite of older systems: what is supported works, what is not is refused at the first open."""
 
-from __future__ import annotations
-
 import re
 import sqlite3
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What is left of a program's output on a terminal: no redrawn lines, no control sequences."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.base.text.terminal_text import (

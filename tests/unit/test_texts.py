@@ -1,7 +1,5 @@
 """Text files and pipes in the encodings that people's programs write."""
 
-from __future__ import annotations
-
 import io
 from pathlib import Path
 

@@ -4,8 +4,6 @@ From the entries of a call, `get_result` reads the input of a task that has not 
 exception of each failed attempt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, ClassVar
 

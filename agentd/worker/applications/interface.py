@@ -1,7 +1,5 @@
 """What a worker needs of an application. The methods here are those for an `App` or a module."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import datetime
 from typing import Any, ClassVar

@@ -1,7 +1,5 @@
 """The kinds of applications; no other module of the worker imports an implementation."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from agentd.worker.applications.celery.application import CeleryApplication

@@ -3,8 +3,6 @@
 The README of agentd draws the states.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from enum import StrEnum

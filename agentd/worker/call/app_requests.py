@@ -4,8 +4,6 @@ They arrive among its sends (`runtime/app_requests.py`). The network is never ta
 executor, so that code reaches only its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime
 from typing import Any

@@ -5,8 +5,6 @@ sent over the plugs for requests. After the decision or the timeout, the message
 and the call gets its outcome.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 import msgspec

@@ -3,8 +3,6 @@
 They pass their socket twice, as the calls of approvals do (`approvals.py`).
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 import msgspec

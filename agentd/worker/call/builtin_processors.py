@@ -5,8 +5,6 @@ function, a valid one passes a `schema`, a gate without a function passes everyt
 given in the recipe is its own result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -6,8 +6,6 @@ values. A rejection by a gate has no other destination there, so it is a failure
 approval in a composition.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from copy import copy
 from dataclasses import replace

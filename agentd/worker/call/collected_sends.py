@@ -6,8 +6,6 @@ many were dropped. It reports only at each power of two and at a failure, so the
 bound (not `is_exact`) if the executor was killed.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from agentd.execution.frames import Frame, Kind

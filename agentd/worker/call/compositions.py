@@ -3,8 +3,6 @@
 The call then waits, and ends with the canvas (`flowctl/state/calls/canvas_ends.py`).
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 import msgspec

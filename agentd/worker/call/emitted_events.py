@@ -1,7 +1,5 @@
 """Events that a call emits on `log` and `data`; written with its outcome, or earlier if long."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 import msgspec

@@ -10,8 +10,6 @@ join or gather. There are three cases:
   becomes a message, and the tickets of `b` are divided between them.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 

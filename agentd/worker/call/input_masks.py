@@ -1,7 +1,5 @@
 """Masks the values of a hidden input in what its call prints, and in its failure. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain, islice
 
@@ -36,7 +34,7 @@ def _texts(value: Value) -> Iterator[str]:
     """Yield the texts and numbers in a value, without the names of its fields."""
     try:
         pending = [decoding.json_value(value.body)]
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         pending = [value.body[:_LONGEST].decode(errors="replace")]
     while pending:
         part = pending.pop()

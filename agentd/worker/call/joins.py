@@ -11,8 +11,6 @@ In the mode `zip`, each value is used once. In the mode `latest`, the newest val
 is used again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 import msgspec

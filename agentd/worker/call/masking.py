@@ -5,8 +5,6 @@ lines of values with several lines. Other forms, such as base64 or a part of a v
 recognised.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ A call whose input lacks the field of a limit or of `fair` is in the partition w
 all others that lack it. It is not debounced: such values may have nothing in common.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import timedelta
 

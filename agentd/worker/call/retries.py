@@ -1,7 +1,5 @@
 """Decides whether and when a failed call runs again. Pure."""
 
-from __future__ import annotations
-
 import builtins
 from collections.abc import Sequence
 

@@ -9,8 +9,6 @@ commit sends the same ids.
 happens to the tickets of a call that fails.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime

@@ -5,8 +5,6 @@ attempt that runs again sends the same IDs, and receivers drop the duplicates. `
 the former names of renamed sockets, which running code may still use, to the present ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Annotated, Literal

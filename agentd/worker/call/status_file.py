@@ -1,7 +1,5 @@
 """The status file by which a worker reports to its agent."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec
@@ -15,7 +13,7 @@ def read_status(path: str) -> WorkerReport | None:
     """Return the status, or None if it is missing or unreadable."""
     try:
         return decoding.decode(Path(path).read_bytes(), WorkerReport)
-    except (OSError, msgspec.MsgspecError):
+    except OSError, msgspec.MsgspecError:
         return None
 
 

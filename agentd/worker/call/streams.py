@@ -11,8 +11,6 @@ credit when the portion is committed, so a fast generator waits instead of filli
 memory.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime

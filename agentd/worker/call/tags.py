@@ -1,7 +1,5 @@
 """The tags that a call adds to its run. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from agentd.worker.call.active_call import ActiveCall

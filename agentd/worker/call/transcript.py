@@ -3,8 +3,6 @@
 Of long output both keep the beginning and the end, since the last lines often matter most.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 from agentd.worker.call.masking import NO_SECRETS, Mask, MaskedStream

@@ -4,8 +4,6 @@ Events and their waits take the same way. `call/approvals.py` and `call/awaited_
 what is stored and sent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 from math import inf

@@ -5,8 +5,6 @@ it only passes on absences or the values of a join, or is refused (`unrun_commit
 delays the message further (`delay_commits`).
 """
 
-from __future__ import annotations
-
 import logging
 import random
 from collections.abc import Callable, Collection, Iterable

@@ -11,8 +11,6 @@ Most public methods only queue a job. The thread takes all waiting jobs as one r
 in the order of `_handlers`. A new kind of job needs a handler in that list.
 """
 
-from __future__ import annotations
-
 import os
 import threading
 from collections import Counter

@@ -5,8 +5,6 @@ consumer of the full queue in turn waits for that socket, neither continues. Com
 only when they run, so such a cycle is found in the waits that the workers report.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import cache
 

@@ -9,8 +9,6 @@ the processor has several workers, a `resent` message therefore waits for `UNSEE
 first copy was ahead in the queue, and has a record or a lease by then (`long_calls.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta

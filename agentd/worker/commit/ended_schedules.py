@@ -5,8 +5,6 @@ very many. So it looks up the schedule when such a call arrives, together with t
 call (`duplicates.py`). It sets `ActiveCall.refusal`, on which the admission acts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from agentd.worker.call.active_call import ActiveCall

@@ -10,8 +10,6 @@ All workers take calls. Each worker takes them under one lease, so the places of
 become free.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence

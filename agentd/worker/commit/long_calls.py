@@ -9,8 +9,6 @@ If its processor has several workers, a call is also leased a second after its d
 has started or not. The worker of a copy relies on that (`duplicates.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from agentd.execution.worker_timeouts import current

@@ -11,8 +11,6 @@ The scheduler publishes old messages of the outbox again, unless the sending cal
 the committer leases the calls that `late` returns.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterable, Sequence

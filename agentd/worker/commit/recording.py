@@ -1,7 +1,5 @@
 """Records a batch of outcomes; one that the database refuses fails only its own call."""
 
-from __future__ import annotations
-
 import logging
 from collections import defaultdict
 from collections.abc import Container, Iterable

@@ -8,8 +8,6 @@ The ID of a call with a key derives from the key, so a second send is dropped as
 inputs of the two sends are compared by their digests (`fingerprint`).
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable, Sequence
 

@@ -4,8 +4,6 @@ A reply with the status FINISHED and no result makes the sender read the record,
 outcome. `superseded_replies` answers the calls that a debounce has replaced by a later call.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from operator import attrgetter
 

@@ -7,8 +7,6 @@ the entries of result backends. `send` commits tasks before the outcome of their
 `AT_ONCE` does so for sends from Django's `on_commit`, and from background tasks between calls.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from itertools import takewhile

@@ -7,8 +7,6 @@ stored when an executor is free for it, and only then does the function begin.
 Used only in the committer's thread. It sets `ActiveCall.refusal`, on which the admission acts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from agentd.worker.call.active_call import ActiveCall

@@ -7,8 +7,6 @@ The start is recorded if `ActiveCall.suspect` is set: the message was redelivere
 record shows that the call was running. A recorded start without an outcome counts as lost.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from agentd.worker.call.active_call import ActiveCall

@@ -5,8 +5,6 @@ sent again. `sent` is either the number of a stream's messages, or confirmed mes
 transaction deletes from the outbox.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress

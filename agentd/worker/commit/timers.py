@@ -1,7 +1,5 @@
 """The worker's thread that publishes its retries on time, and what no scheduler has published."""
 
-from __future__ import annotations
-
 import heapq
 import logging
 import threading

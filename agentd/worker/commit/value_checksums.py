@@ -1,7 +1,5 @@
 """Checksums of the large values of streams, by which an attempt is compared with an earlier one."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable
 from functools import partial

@@ -5,8 +5,6 @@ commit and its acknowledgement with other outcomes. A message that was sent stay
 until a commit can delete the message without a separate transaction.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterable, Sequence, Sized
 from math import inf

@@ -9,8 +9,6 @@ waits for an executor. So they are recorded and claimed as other long calls are,
 to their queue.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import logging
 import selectors

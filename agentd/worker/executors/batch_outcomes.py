@@ -1,7 +1,5 @@
 """Divides the outcome of a batch among its calls."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

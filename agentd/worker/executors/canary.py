@@ -4,8 +4,6 @@ The agent builds the canary's environment, and announces the environment in the 
 `WORKER.canary`.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import logging
 import selectors
@@ -108,7 +106,7 @@ class Canary:
         path = Path(self._identity.status).with_suffix(".canary")
         try:
             build = decoding.decode(path.read_bytes(), CanaryBuild)
-        except (OSError, msgspec.MsgspecError):
+        except OSError, msgspec.MsgspecError:
             return
         if build.rollout != self.line.side.rollout:
             return

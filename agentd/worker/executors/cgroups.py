@@ -9,8 +9,6 @@ groups of running executors lose their limits and their counts. Only the agent e
 worker that did so meanwhile would keep the agent from starting.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 from contextlib import suppress

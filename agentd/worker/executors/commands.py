@@ -1,7 +1,5 @@
 """Gives the remote control commands of an application to the processes that run them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The interface of executors: all that the worker knows about how one runs its calls."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol

@@ -8,8 +8,6 @@ share a commit (`linger`). `pool.limit` is 0 unless executors run many calls at 
 After the crash of such an executor, the calls wait in `pool.suspects` to run again.
 """
 
-from __future__ import annotations
-
 import logging
 import selectors
 from collections.abc import Callable, Collection, Sequence

@@ -5,8 +5,6 @@ worker. The two differ while a new version is being built. A processor's `genera
 each change that needs new executors. `agentd/runtime/main.py` reads the setup.
 """
 
-from __future__ import annotations
-
 import hashlib
 import logging
 import os

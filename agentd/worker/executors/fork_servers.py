@@ -6,8 +6,6 @@ stays until its executors have ended, because its exit may remove what they use,
 folder.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 from collections import deque

@@ -1,7 +1,5 @@
 """A running call that is being ended: it gets an exception, and a grace period to clean up."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

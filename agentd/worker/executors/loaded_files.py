@@ -5,8 +5,6 @@ starts afterwards loads the edited files; when it is ready, those with older fil
 the edited files cannot be loaded, the others keep serving.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 from collections.abc import Container

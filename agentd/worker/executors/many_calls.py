@@ -7,8 +7,6 @@ answer, it is killed, and its other calls run again. An outcome that frees a pla
 the end of the function and of the threads that it has started, or for that of the process.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import OrderedDict, defaultdict
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ The kernel limits it where it lets the worker create control groups. Elsewhere t
 `agentd/host/process_memory.py` says what counts.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from typing import Protocol

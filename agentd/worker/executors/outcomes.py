@@ -1,7 +1,5 @@
 """Convert frames of an executor, or its exit, into the outcome of a call."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Sequence
 from typing import Any
@@ -232,7 +230,7 @@ def _details(call: ActiveCall, text: object) -> object:
     hidden = call.mask.hide(_clean(text))
     try:
         return decoding.decode(hidden.encode(), object)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return hidden
 
 

@@ -1,7 +1,5 @@
 """Takes the calls of paused sockets out of a worker; those of other sockets keep their order."""
 
-from __future__ import annotations
-
 from operator import attrgetter
 
 from agentd.worker.call.active_call import ActiveCall, CallState

@@ -6,8 +6,6 @@ run again in further executors (`suspects.py`). Fork servers (`fork_servers.py`)
 executors, but are not counted as executors.
 """
 
-from __future__ import annotations
-
 import logging
 import selectors
 from collections import deque

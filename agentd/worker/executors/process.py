@@ -1,7 +1,5 @@
 """The process of an executor, with its socket, its output pipes and its pipe of permits."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import select

@@ -5,8 +5,6 @@ worker can recall queued calls before they start, by taking back their `Permits`
 `is_last` or `exits` announces that the process ends after this call.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 from collections.abc import Callable, Sequence

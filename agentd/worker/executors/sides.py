@@ -4,8 +4,6 @@ A worker uses this in place of its manager only while a canary has executors, so
 pay for it. The prefetch is that of the stable side, plus what the canary holds.
 """
 
-from __future__ import annotations
-
 import selectors
 from collections import ChainMap
 from collections.abc import Callable, Collection, Mapping, Sequence

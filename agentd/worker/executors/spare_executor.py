@@ -5,8 +5,6 @@ loaded no code of users. It serves only a processor that would have started exac
 process.
 """
 
-from __future__ import annotations
-
 import logging
 from typing import NamedTuple
 

@@ -5,8 +5,6 @@ group that dies again is divided again, and only a call that dies alone uses an 
 calls that takes five rounds, and three quarters of the others run again only once.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from itertools import chain

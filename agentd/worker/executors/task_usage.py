@@ -1,7 +1,5 @@
 """The CPU time and memory of a worker's tasks, summed over its executors for the status file."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Set
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ Memory counts for the task during which it was added, until it is freed. So a le
 task, and the loaded code counts for none.
 """
 
-from __future__ import annotations
-
 import logging
 import time
 from collections import defaultdict, deque

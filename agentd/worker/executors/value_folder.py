@@ -4,8 +4,6 @@ Executors write `ID.out` and read `ID.in` in `shared`. They may be less trusted 
 which therefore only renames files into and out of that folder, and works on them in `private`.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os

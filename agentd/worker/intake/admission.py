@@ -10,8 +10,6 @@ twice; the second time, `call.place` is set. The README of agentd shows the stat
 how to add a rule.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Sequence
 from enum import Enum, auto

@@ -4,8 +4,6 @@ An executor gets a batch as one call, whose `members` are the real ones. So ever
 runs batches, and applies timeouts and memory limits to them as a whole.
 """
 
-from __future__ import annotations
-
 from bisect import insort
 from collections.abc import Iterable, Sequence
 from copy import copy

@@ -4,8 +4,6 @@ The canary gets `share` percent of the runs from `serving_at` on. Its calls wait
 so that a canary that is slow, or still loads its code, delays no call of the stable side.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 from hashlib import blake2b

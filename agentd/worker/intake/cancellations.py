@@ -8,8 +8,6 @@
 that were cancelled up to that number (`cancellation_watch.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Mapping
 
 from agentd.worker.call.active_call import ActiveCall

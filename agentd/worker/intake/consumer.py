@@ -12,8 +12,6 @@ prefetch, or would fill the shared prefetch and keep the calls of other sockets 
 Each lane has further ones for high and low priorities.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """What the admission needs of executors."""
 
-from __future__ import annotations
-
 from typing import Protocol
 
 from agentd.worker.call.active_call import ActiveCall

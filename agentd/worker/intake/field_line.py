@@ -5,8 +5,6 @@ delay may name a field inside it, such as `customer.id`. The rules of the admiss
 output, so another thread reads these fields (`call.unread`) first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime

@@ -6,8 +6,6 @@ which is the case: the leading scheduler, which needs the database to lead, cons
 `LEADER_QUEUE`.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Collection

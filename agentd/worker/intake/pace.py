@@ -1,7 +1,5 @@
 """The measured duration of calls, and how it groups calls in executors and commits. Pure."""
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass
 

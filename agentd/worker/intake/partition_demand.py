@@ -4,8 +4,6 @@ One worker of the processor consumes the queues of these sockets and stores the 
 take them from the database. `commit/held_calls.py` does both in the committer's thread.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from msgspec import Struct, structs

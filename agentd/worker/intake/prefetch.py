@@ -20,8 +20,6 @@ should be spare calls, and the worker returns them.
 Each lane (`consumer.py`) may fill the slots that the other lanes leave.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from math import inf
 from typing import NamedTuple

@@ -9,8 +9,6 @@ messages at the broker: `holds_back` requests a count, `to_count` names the queu
 receives the result.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from math import inf

@@ -1,7 +1,5 @@
 """Token bucket for `rate`. Pure; the caller passes the time."""
 
-from __future__ import annotations
-
 import sys
 from math import inf
 

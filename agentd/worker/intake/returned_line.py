@@ -8,8 +8,6 @@ Example: A is redelivered, and then B arrives for the same socket. A is passed o
 B waits here. When A is back from the database, both are passed on: A, then B.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from operator import attrgetter
 

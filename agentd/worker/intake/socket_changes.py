@@ -4,8 +4,6 @@ A held call is stored under the value of a field, and the path of that field may
 the function. So a change of the parameters matters, too.
 """
 
-from __future__ import annotations
-
 from flowctl.model.cluster.placement import Assignment
 
 

@@ -1,7 +1,5 @@
 """Finds the calls that a cancellation by tags concerns, before their tags are on record."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime

@@ -5,8 +5,6 @@ turn is `TURN` seconds of a slot: one long call, or several short ones. This is 
 queueing: each queue has a mark on a virtual clock, which its calls advance, and the lowest is next.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from math import inf
 

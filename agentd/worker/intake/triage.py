@@ -4,8 +4,6 @@ Each queue has a `CallRoute`, and a further physical queue (`QUEUE:high`) for ea
 that is used. `flight` has the calls that are in the worker already.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace

@@ -3,8 +3,6 @@
 An *adaptor* is a URL in the setting `adaptors`, to which the scheduler sends events or alerts.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from urllib.parse import SplitResult, urlsplit

@@ -4,8 +4,6 @@ The results are understood by pika and libpq. Error messages do not contain the 
 include a password.
 """
 
-from __future__ import annotations
-
 import re
 from urllib.parse import SplitResult, parse_qsl, quote, unquote, urlencode, urlsplit
 

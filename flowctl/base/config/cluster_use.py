@@ -3,8 +3,6 @@
 The pytest plugin reads this without importing the client.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 PARENT_NETWORK = "FLOWCTL_PARENT_NETWORK"

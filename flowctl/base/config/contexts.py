@@ -5,8 +5,6 @@ address) and restrictions for changes. The context `default` stands for the sett
 context.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from pathlib import Path

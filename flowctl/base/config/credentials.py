@@ -1,7 +1,5 @@
 """Server URLs that systemd passes to the daemons as credential files."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

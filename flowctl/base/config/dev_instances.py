@@ -4,8 +4,6 @@
 file `lock` in its folder, which contains the path of the project.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 from collections.abc import Iterator

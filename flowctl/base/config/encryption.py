@@ -5,8 +5,6 @@ and the public key (HKDF-SHA256, ChaCha20-Poly1305). The place of a value is aut
 encrypted value that is copied to another place cannot be decrypted there.
 """
 
-from __future__ import annotations
-
 import base64
 import binascii
 from hashlib import sha256

@@ -1,7 +1,5 @@
 """The cluster of this host, if this flowctl was installed by `flowctl host install`."""
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path
@@ -42,7 +40,7 @@ def read_urls(file: Path) -> dict[str, str]:
             remedy=f"ask root for `usermod -aG {GROUP} USER` and log in again, "
             "or use your own account: flowctl context import",
         ) from error
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         urls = {}
     if not urls or not all(isinstance(url, str) and url for url in urls.values()):
         raise Misconfigured(

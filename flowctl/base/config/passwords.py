@@ -6,8 +6,6 @@ tried in turn. An entry applies only to URLs with a password that it knows: one 
 another way is used as it is.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -169,7 +167,7 @@ def _read(file: Path, folder: int | None = None) -> dict[str, _Entry]:
             login: _Entry(tuple(map(str, entry["passwords"])), tuple(entry["known"]))
             for login, entry in document.items()
         }
-    except (OSError, ValueError, TypeError, KeyError, AttributeError):
+    except OSError, ValueError, TypeError, KeyError, AttributeError:
         return {}
 
 

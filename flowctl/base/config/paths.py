@@ -4,8 +4,6 @@ Containers and supervisors may start a process without HOME, with a user ID that
 /etc/passwd. So the home folder is determined only if a path depends on it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path

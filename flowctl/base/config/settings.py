@@ -7,8 +7,6 @@ of the place that selects it: `--context` overrides the environment, `flowctl co
 without it, the XDG folders are used.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ Addresses are compared by scheme, user, host, port and path. Those that programs
 different ways are refused.
 """
 
-from __future__ import annotations
-
 import os
 import posixpath
 import re

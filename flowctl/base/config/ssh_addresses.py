@@ -3,8 +3,6 @@
 Settings hold it as the URL of both state and broker, so it has their precedence.
 """
 
-from __future__ import annotations
-
 from flowctl.base.regex import lazy_compile
 from flowctl.errors import InvalidInput, Misconfigured
 

@@ -5,8 +5,6 @@ lack. Such an authority is trusted as earlier versions and other clients do: cha
 dates are verified.
 """
 
-from __future__ import annotations
-
 import ssl
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """TOML files of users (`config.toml`, `keymap.toml`, `alerts.toml`); errors name the line."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -45,7 +43,7 @@ def read(path: Path) -> Written:
     """
     try:
         return parse(texts.read(path), str(path))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return Written(str(path))
     except OSError as error:
         raise Misconfigured(

@@ -1,7 +1,5 @@
 """The certificate files that URLs of servers name (pure)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 These are the address of health checks, timeouts from the environment, and help.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterator, Mapping
 from dataclasses import fields

@@ -1,7 +1,5 @@
 """Protection of a daemon's memory and environment, which contain passwords."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import signal

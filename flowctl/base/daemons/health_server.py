@@ -1,7 +1,5 @@
 """A small HTTP server for the health and the metrics of a daemon."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Callable, Mapping

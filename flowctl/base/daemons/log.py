@@ -3,8 +3,6 @@
 The default format is text on a terminal, plain lines in the journal of systemd, and JSON otherwise.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import os

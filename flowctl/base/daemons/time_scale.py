@@ -5,8 +5,6 @@ records ten times as often. Timeouts keep their length: on a busy machine, short
 declare living processes dead.
 """
 
-from __future__ import annotations
-
 import os
 from math import inf
 

@@ -1,7 +1,5 @@
 """How programs on a host find workers and the files of their agents, and interrupt workers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple

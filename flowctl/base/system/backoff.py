@@ -1,7 +1,5 @@
 """Delays that grow with each attempt, up to a cap; pure, so callers add their own random jitter."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 _MAX_EXPONENT = 64

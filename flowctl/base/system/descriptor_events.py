@@ -1,7 +1,5 @@
 """Waits for the events of sockets: with epoll, which is fastest, or else with `selectors`."""
 
-from __future__ import annotations
-
 import select
 import selectors
 import sys

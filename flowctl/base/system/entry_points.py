@@ -1,7 +1,5 @@
 """What installed packages add to the daemons: adaptors and extensions, as entry points."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any

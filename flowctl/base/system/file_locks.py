@@ -5,8 +5,6 @@ Windows locks ranges of bytes, against reading too. There the lock is one byte f
 the file, and is never shared.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """How the usual file system of this machine treats names and modes."""
 
-from __future__ import annotations
-
 import os
 import sys
 import unicodedata

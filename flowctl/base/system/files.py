@@ -1,7 +1,5 @@
 """Write files; most so that no reader sees half of one, whenever the writer ends."""
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

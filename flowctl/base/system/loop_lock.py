@@ -6,8 +6,6 @@ lock. Another thread can then borrow the lock and run its work itself, which is 
 the owner.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from signal import getsignal, valid_signals
 from threading import Lock, get_ident

@@ -1,7 +1,5 @@
 """Reads a pipe with a timeout."""
 
-from __future__ import annotations
-
 import os
 import sys
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """What only Linux offers, and how other systems report its absence."""
 
-from __future__ import annotations
-
 import logging
 import sys
 from functools import cache

@@ -1,7 +1,5 @@
 """The loop that repeats a check or an attempt, with pauses in between."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from math import inf

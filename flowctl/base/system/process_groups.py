@@ -1,7 +1,5 @@
 """Starts and ends a program together with the programs that it starts."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -3,8 +3,6 @@
 psutil is imported at first use, so that workers and commands start without it.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator
@@ -20,7 +18,7 @@ def arguments(pid: int) -> list[str]:
 
     try:
         return [word for word in psutil.Process(pid).cmdline() if word]
-    except (psutil.Error, OSError):
+    except psutil.Error, OSError:
         return []
 
 

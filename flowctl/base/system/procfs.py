@@ -4,8 +4,6 @@ A comment in each function says why psutil does not serve. A process that has en
 gives an empty result, not an error.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator

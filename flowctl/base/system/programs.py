@@ -1,7 +1,5 @@
 """Finds programs and the parts of virtual environments; names what a program needs to start."""
 
-from __future__ import annotations
-
 import importlib.util
 import os
 import re

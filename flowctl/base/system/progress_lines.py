@@ -1,7 +1,5 @@
 """Limits the lines that report the progress of a wait or a long operation."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 

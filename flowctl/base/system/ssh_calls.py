@@ -11,8 +11,6 @@ The host chooses the arguments, but must not choose which files of the user are 
 the client acts only on what is named on its command line, or in a recipe that it has read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable
 from functools import wraps
 from typing import Any, ParamSpec, Protocol, TypeVar, cast

@@ -1,7 +1,5 @@
 """What the processes at both ends of an SSH connection need of the operating system."""
 
-from __future__ import annotations
-
 import signal
 import sys
 import threading

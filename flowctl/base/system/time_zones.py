@@ -1,7 +1,5 @@
 """The local time zone as a value of `TZ`, with which a process on another machine adopts it."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -1,7 +1,5 @@
 """The user of this process, and the other users and groups of this machine."""
 
-from __future__ import annotations
-
 import os
 import sys
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Wakes a thread that waits for descriptors; `flowctl.base.system.wakeup` wakes other processes."""
 
-from __future__ import annotations
-
 import signal
 import socket
 

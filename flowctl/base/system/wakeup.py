@@ -4,8 +4,6 @@ A notification contains no data: the receiver reads the new state from its usual
 also poll, so a lost notification only causes a delay.
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import os

@@ -6,8 +6,6 @@ that a process that has just written cannot overtake the next one. The kernel re
 process dies. Only fairness depends on this: SQLite still uses its own locks.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import threading

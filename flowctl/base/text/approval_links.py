@@ -4,8 +4,6 @@ A link ends with `fca_` and 64 hexadecimal digits: 32 are the ID of the call, an
 (`model/calls/approvals.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from flowctl.base.regex import lazy_compile

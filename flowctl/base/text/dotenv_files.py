@@ -3,8 +3,6 @@
 Workers find the secrets to mask with these functions (`agentd/execution/own_secrets.py`).
 """
 
-from __future__ import annotations
-
 import io
 import re
 

@@ -8,8 +8,6 @@ An account, a token or a store can be limited to networks by their names, or by 
 `*--pr-*`. No pattern covers a network of production.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 
 from flowctl.base.regex import lazy_compile

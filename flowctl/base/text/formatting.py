@@ -1,7 +1,5 @@
 """Formats numbers, sizes, times and names as short texts, and reads numbers with units. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """Recognizes the pointers that Git LFS stores in a repository in place of large files."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Paths in recipes and stored networks, which a machine with another system may have written."""
 
-from __future__ import annotations
-
 import ntpath
 import posixpath
 from types import ModuleType

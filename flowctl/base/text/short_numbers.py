@@ -1,7 +1,5 @@
 """Numbers in at most four characters."""
 
-from __future__ import annotations
-
 
 def amount(number: float | None) -> str:
     """Return a number in at most four characters.

@@ -4,8 +4,6 @@ Colours, titles and links (control sequences) are removed. Lines that progress b
 carriage returns or by moving the cursor up, appear once.
 """
 
-from __future__ import annotations
-
 from flowctl.base.regex import lazy_compile
 
 LONGEST = 16 * 1024

@@ -1,7 +1,5 @@
 """Text of files and pipes, decoded by `portable.formats.charsets`, with the errors of flowctl."""
 
-from __future__ import annotations
-
 import unicodedata
 from collections.abc import Generator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """What replaces the embedded broker on a system without daemons."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -8,8 +8,6 @@ No server does the periodic work. So each operation on queues first returns the 
 consumers, and moves expired messages.
 """
 
-from __future__ import annotations
-
 import sqlite3
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -9,8 +9,6 @@ consumers may get its messages. The generation then rises, which makes earlier t
 acknowledgements are ignored.
 """
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence

@@ -8,8 +8,6 @@ If another process has removed the session as hung, or one of the session's queu
 tags become void and a new session is opened, as after a reconnect to RabbitMQ.
 """
 
-from __future__ import annotations
-
 import logging
 import select
 import sqlite3

@@ -8,8 +8,6 @@ A row of `message` has the state of a message, and the row of `content` with the
 (`sessions.py`). A row of `queue` counts its messages in these three states.
 """
 
-from __future__ import annotations
-
 import os
 import sqlite3
 import threading

@@ -9,8 +9,6 @@ confirmed then. If it is returned before, or the session ends, the connection is
 sender publishes the message.
 """
 
-from __future__ import annotations
-
 import logging
 import secrets
 import select
@@ -205,7 +203,7 @@ class OfferReceiver:
             packet = self._buffer[: connection.recv_into(self._buffer)]
             queue, properties, body = _OFFER.decode(packet)
             message = unpack(properties, body)
-        except (OSError, msgspec.DecodeError, Malformed):
+        except OSError, msgspec.DecodeError, Malformed:
             self._disconnect(descriptor)
             return None
         return Offer(next(self._numbers), queue, message, properties, connection)

@@ -5,8 +5,6 @@ consumer answers: with the reply, with a confirm, or with a refusal. `offer_rece
 end.
 """
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Operations on whole queues of the embedded broker."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from flowctl.broker.base import QueueSpec

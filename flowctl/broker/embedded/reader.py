@@ -1,7 +1,5 @@
 """Read-only operations of the embedded broker: depths, names, waiting messages."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable, Iterable
 from typing import TypeVar

@@ -6,8 +6,6 @@ reads the record of the call. The kernel reports the user of each sender; datagr
 are dropped.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import socket

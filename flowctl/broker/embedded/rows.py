@@ -7,8 +7,6 @@ A message counts as `unacked` from when a session reserves the message until the
 acknowledges or returns it. `file.py` describes the tables.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence

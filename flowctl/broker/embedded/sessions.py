@@ -11,8 +11,6 @@ Offers (`offer_sender.py`) arrive on a socket beside the lock file, so only user
 the broker can send them.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import socket

@@ -9,8 +9,6 @@ A job that raises a `FlowError` keeps its changes, for example a publish in whic
 refused. Any other exception rolls the transaction back.
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import sqlite3

@@ -1,7 +1,5 @@
 """Convert a RabbitMQ URL to parameters of pika; TLS options are named as by RabbitMQ and Celery."""
 
-from __future__ import annotations
-
 import os
 import socket
 import ssl

@@ -1,7 +1,5 @@
 """Administration of queues, as scripts that run on separate channels (`channel_script.py`)."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Sequence
 from concurrent.futures import Future

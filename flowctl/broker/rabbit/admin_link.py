@@ -4,8 +4,6 @@ Most workers need it only at their start, and each connection costs the server m
 heartbeats.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from threading import Lock

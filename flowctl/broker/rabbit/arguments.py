@@ -13,8 +13,6 @@ The default exchange reaches every queue. So the accounts of people publish to t
 not be enough: RabbitMQ 3.10 does not apply them to the routing keys in a `CC` header.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from shlex import quote

@@ -5,8 +5,6 @@ publishing connection, and acks must not wait for that. Administration has one b
 operations may fail and close channels.
 """
 
-from __future__ import annotations
-
 import logging
 import sys
 from collections import Counter

@@ -1,7 +1,5 @@
 """The channels of one subscription, until they have closed. Only the loop's thread uses them."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import Any

@@ -5,8 +5,6 @@ the channel: the script then gets the exception at its `yield`, and continues wi
 a failed request never affects other channels.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Sequence
 from concurrent.futures import Future
 from typing import Any, TypeVar

@@ -7,8 +7,6 @@ Of several nodes, the first that answers is used. A silent one delays the next b
 Connections that share an `order` of the nodes all avoid the node that one of them has lost.
 """
 
-from __future__ import annotations
-
 import logging
 import random
 import re

@@ -8,8 +8,6 @@ A lost connection, or a lost channel with deliveries, increases `_generation`. T
 all messages then, so tags of an earlier generation are ignored.
 """
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence

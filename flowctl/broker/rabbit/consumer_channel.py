@@ -12,8 +12,6 @@ Consumers are started without pika, because pika cancels those that it knows bef
 channel. Only the loop's thread uses this module.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from itertools import takewhile

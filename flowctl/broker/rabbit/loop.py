@@ -1,7 +1,5 @@
 """The thread of the connections to RabbitMQ; other threads submit functions to it."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable
 from concurrent.futures import Future

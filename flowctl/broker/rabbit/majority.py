@@ -12,8 +12,6 @@ A `basic.get` would not do as the probe. Senders may read no queue, and a node w
 answers it by closing the whole connection.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable
 from enum import Enum, auto

@@ -5,8 +5,6 @@ ones. The consumer of a queue whose order matters stores all messages in the dat
 let it do that instead.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterable
 

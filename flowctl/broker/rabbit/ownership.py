@@ -8,8 +8,6 @@ value that the last refusal named. A difference outside `_VARIABLE` shows anothe
 cannot decide, the queue counts as flowctl's.
 """
 
-from __future__ import annotations
-
 import re
 
 from pika.exceptions import ChannelClosedByBroker

@@ -9,8 +9,6 @@ that the account may use only the exchanges of networks, not the default exchang
 the exchange `PROBE`. If that is missing, the error "not found" takes the place of the confirmation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from functools import partial

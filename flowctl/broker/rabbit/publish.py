@@ -12,8 +12,6 @@ caller waits only until the outage is `BRIDGED` seconds old. After that, the bat
 attempt to connect, and fails with that attempt.
 """
 
-from __future__ import annotations
-
 import copy
 from collections import deque
 from collections.abc import Callable, Sequence

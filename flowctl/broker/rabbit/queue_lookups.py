@@ -3,8 +3,6 @@
 Only the loop's thread uses this module, except for `subscribed` and `fault`.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from functools import partial

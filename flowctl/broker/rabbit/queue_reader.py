@@ -12,8 +12,6 @@ they stay until their channel closes, which returns their messages. Three rules 
   list. So the list is fetched completely, which is up to the first message without the flag.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial

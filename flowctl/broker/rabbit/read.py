@@ -1,7 +1,5 @@
 """Converts RabbitMQ deliveries to messages of flowctl."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pika import BasicProperties

@@ -4,8 +4,6 @@ A backup reads the queues, where it misses the messages that workers hold, or re
 each worker reports those itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from flowctl.broker.base import Broken, Delivery

@@ -4,8 +4,6 @@ They use a separate channel, because an invalid address in a message closes it, 
 affect publishing.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Sequence
 from typing import Any

@@ -4,8 +4,6 @@ The functions are scripts (`channel_script.py`). They also read the delay queues
 (`arguments.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import TypeVar
 

@@ -5,8 +5,6 @@ A queue that disappears is declared again with the same arguments. The generator
 the permission to declare: it then waits until the scheduler has done so.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -17,8 +17,6 @@ Deliveries on different channels overtake each other. So *in order*, only one co
 has credit at a time, and a larger consumer replaces the smaller ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 The caller owns the channel, so every order of confirms can be tested without a broker.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Generic, TypeVar
 

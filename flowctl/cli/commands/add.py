@@ -1,7 +1,5 @@
 """`add`: add one object, with the checks of a recipe."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated, Any
 

@@ -1,7 +1,5 @@
 """`agent`: drain, resume, stop and remove agents."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Annotated

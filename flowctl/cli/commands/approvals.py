@@ -1,7 +1,5 @@
 """`approve` and `reject`: decide about the calls that wait at an approval."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Annotated

@@ -5,8 +5,6 @@ it runs. `--each` is carried out by `frame/piping.py` for `call`, and by `frame/
 `send`.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -5,8 +5,6 @@ workers that did not confirm in time, and may still start the call. A request gi
 one call, and a `Cancelled` for a run or its tagged calls.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Annotated
 

@@ -4,8 +4,6 @@ A `Member` is one process: the scheduler, an agent, or a worker whose agent has 
 the daemons in a file, by which `down` finds them (`services/daemons/local_daemons.py`).
 """
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import sys

@@ -1,7 +1,5 @@
 """`config`, `info` and `version`: settings, paths and version of this installation."""
 
-from __future__ import annotations
-
 import dataclasses
 import os
 from typing import Any

@@ -1,7 +1,5 @@
 """`context`: manage named clusters and select the current one."""
 
-from __future__ import annotations
-
 import sys
 from typing import Annotated
 

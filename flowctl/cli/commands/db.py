@@ -1,7 +1,5 @@
 """`db`: the state database as a whole."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`delete`: delete objects after confirmation."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """`events` and `listen`: recent events, and a stream of new ones."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterable, Iterator, Sequence

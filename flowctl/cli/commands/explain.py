@@ -1,7 +1,5 @@
 """`explain`: reference of recipe keys, exit codes and object kinds."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Annotated, Any
 

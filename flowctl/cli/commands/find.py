@@ -1,7 +1,5 @@
 """`find`: search runs by their tags and idempotency keys."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

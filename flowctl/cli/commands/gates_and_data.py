@@ -1,7 +1,5 @@
 """`gate` and `data`: open and close gates, manage and send objects of data processors."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

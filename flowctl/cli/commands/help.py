@@ -1,7 +1,5 @@
 """`help` and `completion`: how to find commands and their options."""
 
-from __future__ import annotations
-
 import sys
 from typing import Annotated, cast
 

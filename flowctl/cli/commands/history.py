@@ -1,7 +1,5 @@
 """`history`, `undo` and `redo`: the change log, and how to revert changes."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """`import`: convert network descriptions of the predecessor of flowctl to recipes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

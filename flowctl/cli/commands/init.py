@@ -1,7 +1,5 @@
 """`init`: write a first project, or add tasks to an existing one."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from importlib.util import find_spec

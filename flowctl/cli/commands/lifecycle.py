@@ -3,8 +3,6 @@
 `pause` and `resume` also take single sockets. Whole networks are in `networks`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Annotated

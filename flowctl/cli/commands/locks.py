@@ -1,7 +1,5 @@
 """`lock` and `unlock`: protect networks and processors from changes by others."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

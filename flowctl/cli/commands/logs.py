@@ -1,7 +1,5 @@
 """`logs`: logs of daemons and workers, and output of functions, merged by time."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from functools import partial

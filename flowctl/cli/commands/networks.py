@@ -1,7 +1,5 @@
 """`start`, `stop`, `pause`, `resume` and `restart` for whole networks."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """`queue`: inspect queues, and remove, retry or move their messages."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 from typing import Annotated

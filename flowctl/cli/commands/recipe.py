@@ -4,8 +4,6 @@ Other commands that change a network, such as `restore` and `add`, use `confirm`
 `warn` or `show_plans`.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 from collections.abc import Callable, Sequence

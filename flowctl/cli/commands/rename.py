@@ -1,7 +1,5 @@
 """`rename`: rename processors and networks."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Annotated
 

@@ -4,8 +4,6 @@
 `Choice` selects failures; `failed_calls.unrecorded` adds the dead letters without a record.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

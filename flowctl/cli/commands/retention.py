@@ -1,7 +1,5 @@
 """`gc`: remove expired records, unused images and caches, and set how long records are kept."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from typing import Annotated
 

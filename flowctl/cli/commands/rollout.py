@@ -1,7 +1,5 @@
 """`rollout`: watch a canary, and decide about it."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """`run`: run a recipe locally from start to end."""
 
-from __future__ import annotations
-
 import signal
 import sys
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """`schedule`: manage the schedules of sockets."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """`secret`: values that functions find in environment variables."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

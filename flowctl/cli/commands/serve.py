@@ -1,7 +1,5 @@
 """`serve`: the HTTP API."""
 
-from __future__ import annotations
-
 import logging
 import re
 from contextlib import suppress

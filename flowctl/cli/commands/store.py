@@ -1,7 +1,5 @@
 """`store`: where large values are kept."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

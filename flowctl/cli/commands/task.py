@@ -1,7 +1,5 @@
 """`task`: list tasks, the functions of sockets, and show or override their code."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

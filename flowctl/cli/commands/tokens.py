@@ -1,7 +1,5 @@
 """`token`: tokens of the HTTP API."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """`trace`: the calls of a run as a tree."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from collections.abc import Callable, Sequence

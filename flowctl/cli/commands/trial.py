@@ -1,7 +1,5 @@
 """`try`: run a recipe on this machine, and show what each call did."""
 
-from __future__ import annotations
-
 import signal
 import sys
 from typing import Annotated

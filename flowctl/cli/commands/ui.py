@@ -1,7 +1,5 @@
 """`ui`, `demo` and `dev`: the cockpit. Only these commands require a terminal and load Textual."""
 
-from __future__ import annotations
-
 import gc
 import os
 import shlex

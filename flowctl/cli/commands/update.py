@@ -1,7 +1,5 @@
 """`update`: change single properties of an object."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Annotated, Any
 

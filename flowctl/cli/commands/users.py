@@ -1,7 +1,5 @@
 """`user` and `whoami`: accounts of people and programs at Postgres and RabbitMQ."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """`versions` and `restore`: the earlier recipes of networks and processors."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Annotated

@@ -1,7 +1,5 @@
 """`wait`: wait for a condition on an object."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Aligns the cells of a table with tabulate."""
 
-from __future__ import annotations
-
 import sys
 import threading
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Apply an operation to several objects, and report each failure in the exit code."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import TypeVar

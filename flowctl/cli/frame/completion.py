@@ -3,8 +3,6 @@
 If names cannot be read in time, there are no completions; errors must not reach the shell.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

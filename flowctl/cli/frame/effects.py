@@ -4,8 +4,6 @@
 with what the commands do.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import NamedTuple
 

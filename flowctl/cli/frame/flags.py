@@ -5,8 +5,6 @@ before Typer parses the command line. Everything else, and everything after `--`
 position.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Mapping, Sequence

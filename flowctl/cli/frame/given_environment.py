@@ -4,8 +4,6 @@ This module only gives the words of a command line the names of the copies. What
 production is the control of the session, which finds and changes nothing else.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -3,8 +3,6 @@
 A full name or an ID selects its object in any network, with a warning.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial

@@ -4,8 +4,6 @@ A command is refused if it would change other things than the user has selected.
 line counts: defaults from a context or the environment apply where they can, without a warning.
 """
 
-from __future__ import annotations
-
 import os
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

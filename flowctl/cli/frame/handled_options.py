@@ -4,8 +4,6 @@ Code that applies an option reports it here, so `given_options` can name the oth
 output format has the form `-o json`.
 """
 
-from __future__ import annotations
-
 HANDLED: set[str] = set()
 WARNINGS: list[str] = []
 """All warnings of the command so far, also those that `--quiet` has suppressed."""

@@ -7,8 +7,6 @@ Other code loses the exception without a trace, for example when its clean-up ra
 that the caller tolerates. Only a note of the signal helps there.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 from collections.abc import Callable, Iterator

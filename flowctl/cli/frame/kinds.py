@@ -1,7 +1,5 @@
 """A command group whose commands are kinds: every word for a kind works, and `KIND/NAME` too."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from flowctl.cli.frame.lazy import HelpGroup

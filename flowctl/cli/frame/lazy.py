@@ -3,8 +3,6 @@
 `--help` and completion of command names import no command.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import cache, partial
 from importlib import import_module

@@ -1,7 +1,5 @@
 """Lines of stdin for commands that work while the input is still open."""
 
-from __future__ import annotations
-
 import io
 import os
 import sys

@@ -1,7 +1,5 @@
 """Options of commands that serve other hosts: address and encryption."""
 
-from __future__ import annotations
-
 from ipaddress import ip_address
 from typing import Annotated
 

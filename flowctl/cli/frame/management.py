@@ -1,7 +1,5 @@
 """The option `--management`: the address of the management API of RabbitMQ."""
 
-from __future__ import annotations
-
 import os
 from typing import Annotated
 

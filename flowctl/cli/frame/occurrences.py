@@ -1,7 +1,5 @@
 """Each occurrence of an option on the command line; Typer keeps only the last value."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Sequence
 from typing import Any, NamedTuple
 

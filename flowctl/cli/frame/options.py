@@ -5,8 +5,6 @@ Most options are not written here: a field of a spec declares its own (`model/de
 nested field has a prefix: `retry_max` is `retry.max`.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterator, Mapping
 from enum import StrEnum

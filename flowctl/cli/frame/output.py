@@ -4,8 +4,6 @@ A `Table` is a listing, a `Sheet` the details of one object, and a `Document` th
 either (`render/basics/table.py`).
 """
 
-from __future__ import annotations
-
 import io
 import json
 import sys

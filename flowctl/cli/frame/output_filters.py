@@ -1,7 +1,5 @@
 """Apply `--filter`, `--sort`, `--columns` and `--jq` to the output of any command."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 from typing import Any

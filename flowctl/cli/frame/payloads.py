@@ -1,7 +1,5 @@
 """The input of calls on the command line: DATA, `--arg`, `--text` and `--bytes`."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 

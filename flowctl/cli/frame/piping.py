@@ -3,8 +3,6 @@
 `limit` is the timeout of each call in seconds; 0 means none.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections import deque

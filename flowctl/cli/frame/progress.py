@@ -1,7 +1,5 @@
 """Progress of a run on stderr: a bar on a terminal, occasional lines in a log."""
 
-from __future__ import annotations
-
 import sys
 from functools import partial
 from types import TracebackType

@@ -1,7 +1,5 @@
 """Print errors with their remedies, as JSON if the output format is JSON."""
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -132,6 +130,6 @@ def _keep(text: str) -> str:
         file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         with file.open("a", encoding="utf-8", errors="backslashreplace") as log:
             log.write(text)
-    except (OSError, Misconfigured):
+    except OSError, Misconfigured:
         return ""
     return str(file)

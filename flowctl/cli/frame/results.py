@@ -1,7 +1,5 @@
 """Writes the result of a call; what it refers to is read from the store of large values."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable
 

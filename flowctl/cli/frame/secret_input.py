@@ -1,7 +1,5 @@
 """Reads values that must not be on a command line, where histories would keep them."""
 
-from __future__ import annotations
-
 import sys
 
 from flowctl.base.system import ssh_calls

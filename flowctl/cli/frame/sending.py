@@ -1,7 +1,5 @@
 """The work of `flowctl send`: sends in batches, and prints the IDs when they are durable."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial

@@ -1,7 +1,5 @@
 """The session of a command: global options, settings, and the connection to the cluster."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys

@@ -1,7 +1,5 @@
 """Handling of stdin, stdout and stderr that are closed, full or broken."""
 
-from __future__ import annotations
-
 import codecs
 import errno
 import io

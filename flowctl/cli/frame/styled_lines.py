@@ -1,7 +1,5 @@
 """Prints the lines that the cockpit would paint, in the colours of the terminal."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """`flowctl call --timing`: where the time of a call went."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Annotated

@@ -4,8 +4,6 @@
 Importing this module also patches classes of typer, depending on its release.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import typer

@@ -1,7 +1,5 @@
 """`--watch`: keep a listing up to date on a terminal, or print changes as JSON lines in a pipe."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from collections.abc import Callable, Sequence

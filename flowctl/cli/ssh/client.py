@@ -1,7 +1,5 @@
 """The client's end: starts flowctl on the host, and serves its streams and calls."""
 
-from __future__ import annotations
-
 import errno
 import os
 import re

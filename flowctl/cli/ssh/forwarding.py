@@ -1,7 +1,5 @@
 """Decides where a command runs in a context with `ssh`: on the host, here, or not at all."""
 
-from __future__ import annotations
-
 import os
 
 import typer

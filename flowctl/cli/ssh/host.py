@@ -4,8 +4,6 @@ It stores nothing but what the command does. If the connection ends or is silent
 interrupted.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import queue

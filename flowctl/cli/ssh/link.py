@@ -8,8 +8,6 @@ Each end sends heartbeats, and gives up when nothing arrives. The probes of
 SSH are not enough: `sshd` sends none by default, and `ssh` none on a shared connection.
 """
 
-from __future__ import annotations
-
 import inspect
 import queue
 import struct

@@ -1,7 +1,5 @@
 """Approvals: calls that are held until a person decides, and the links with which anybody can."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import secrets

@@ -5,8 +5,6 @@ held like the call of an approval, under the name of the event, until it has a d
 `state/calls/event_matching.py` makes these decisions.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Annotated
 

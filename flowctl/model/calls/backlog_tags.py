@@ -1,7 +1,5 @@
 """The most frequent tags of the calls that wait in a queue, counted in samples of these calls."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple

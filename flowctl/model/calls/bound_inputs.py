@@ -1,7 +1,5 @@
 """The input of a step that has own arguments beside the result of the step before it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import msgspec

@@ -1,7 +1,5 @@
 """What follows from the fields of `Call`: its columns, and its constructor from a message."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from types import NoneType, UnionType
 from typing import Annotated, Any, Concatenate, NamedTuple, get_args, get_origin, get_type_hints

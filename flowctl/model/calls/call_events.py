@@ -4,8 +4,6 @@ A reader gets a document for each call in the event (`model/cluster/event_docume
 `Mark` also counts documents.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Filters of recorded calls, and what queries about calls return."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 

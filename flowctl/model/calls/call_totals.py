@@ -1,7 +1,5 @@
 """Totals of the calls of each processor and task: numbers that only grow, for metrics."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable

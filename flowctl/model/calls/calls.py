@@ -1,7 +1,5 @@
 """Records of calls: their state, result and events."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from enum import Enum, auto

@@ -1,7 +1,5 @@
 """The keys by which a call can be cancelled; `state/calls/cancels.py` lists their forms."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

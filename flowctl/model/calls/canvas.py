@@ -5,8 +5,6 @@ after a result are derived from the tree and the node (`planning/canvas.py`), in
 that records the result (`state/calls/canvas.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import datetime, timedelta
 from functools import lru_cache

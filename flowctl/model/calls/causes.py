@@ -1,7 +1,5 @@
 """What failed calls have in common: the calls that are compared, and the result."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Any, Literal
 

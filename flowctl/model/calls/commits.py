@@ -3,8 +3,6 @@
 `state/calls/commit.py` writes the data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, TypeAlias

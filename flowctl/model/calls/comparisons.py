@@ -1,7 +1,5 @@
 """Comparisons of new code with the applied one on recorded inputs: `flowctl plan --against`."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from enum import StrEnum
 

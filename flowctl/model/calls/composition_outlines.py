@@ -4,8 +4,6 @@ One line has the tasks and their order. The arguments and times of the steps are
 that a value which varies between two runs hides no other change.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime

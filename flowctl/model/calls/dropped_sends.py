@@ -3,8 +3,6 @@
 They are events of its call, so a later attempt keeps them.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """When a message is due that a plug delays."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 
 from flowctl.base.regex import lazy_compile
@@ -32,7 +30,7 @@ def seconds_left(delay: Delay, message: Message, now: datetime) -> float:
         raise Malformed(f"the plug delays until {delay.until}, but the value has no time there")
     try:
         left = (read_time(field, delay.timezone) - now).total_seconds()
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         raise Malformed(f"invalid time at {delay.until}: expected {_FORMATS}") from None
     if left > LONGEST_DELAY:
         raise Malformed(f"the time at {delay.until} is more than 100 years ahead")

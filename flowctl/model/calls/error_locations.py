@@ -1,7 +1,5 @@
 """The location of an error in its traceback: the user's own line, before that of a library."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -17,8 +17,6 @@ so that the collector continues. For example, `bill` gathers the results of `pri
 A cancelled call has no retry, so it also sends a notice to a gather that would wait.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

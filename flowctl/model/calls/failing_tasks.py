@@ -5,8 +5,6 @@ if its last attempt does, and no composition catches that. A run with a failed c
 task of that call. An exception that the task declares as expected counts for none of them.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from msgspec import Struct

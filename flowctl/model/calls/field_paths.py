@@ -9,8 +9,6 @@ A path may lead into a stored value. `unread` names such fields, and `with_field
 read of them in the references, where `find` sees it.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections import deque

@@ -3,8 +3,6 @@
 `state/calls/partitions.py` shows the stages of a held call.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from datetime import datetime
 from enum import StrEnum

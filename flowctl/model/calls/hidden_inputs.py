@@ -5,8 +5,6 @@ type `HIDDEN`. A record stores that text without a content type, so the call cou
 input.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import msgspec

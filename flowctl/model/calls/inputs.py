@@ -1,7 +1,5 @@
 """The input of a call in its record: text unchanged, other data as base64."""
 
-from __future__ import annotations
-
 import base64
 
 from msgspec import Struct, json

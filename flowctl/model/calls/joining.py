@@ -6,8 +6,6 @@ and `gather` waits for all values that descend from one call. The mode `gather` 
 the joins of forks (`tickets.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime
 

@@ -5,8 +5,6 @@ Of the messages with one idempotency key, only the first runs. A hash of its inp
 that are sent `together` are separate messages of one call.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 

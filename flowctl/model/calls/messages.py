@@ -1,7 +1,5 @@
 """Messages between processors, and why a call failed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from datetime import datetime, timedelta
 from operator import attrgetter

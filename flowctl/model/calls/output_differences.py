@@ -6,8 +6,6 @@ runs as well. Changes with the same `aspect` at the same field have the same `ki
 in a path, only a final one counts.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable, Iterator, Mapping

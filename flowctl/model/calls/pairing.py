@@ -10,8 +10,6 @@ absence at an outer position explains nothing if the argument has other values i
 the generator was too short. An absence that reports a failure skips the position in any case.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The messages that calls send over plugs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from datetime import datetime
@@ -142,5 +140,5 @@ def _decoded(given: Value) -> object:
         return None
     try:
         return decoding.json_value(as_json(given))
-    except (msgspec.DecodeError, UnicodeError):
+    except msgspec.DecodeError, UnicodeError:
         return given.body.decode(errors="replace")

@@ -1,7 +1,5 @@
 """The position of a step in its canvas, with what a worker must know of the parts around it."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 from itertools import compress
 

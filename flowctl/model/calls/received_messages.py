@@ -1,7 +1,5 @@
 """Messages that workers have received from RabbitMQ, which shows them to nobody else."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from flowctl.model.addresses import QueueName

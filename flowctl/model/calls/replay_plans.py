@@ -1,7 +1,5 @@
 """The plan of a replay of many calls: what followed from them, and which are repeated."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from enum import StrEnum

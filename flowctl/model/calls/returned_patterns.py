@@ -5,8 +5,6 @@ records of its steps still show it, because one commit sends all branches of a l
 apart, while the next step of a chain is sent by the commit that ends the step before.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 _AT_ONCE = timedelta(milliseconds=1)

@@ -5,8 +5,6 @@ unfolded: each list around the node shows only the child that contains the node,
 with problems.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -9,8 +9,6 @@ the calls directly below it have been looked up.
 the rows of a screen.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ last, the steps before that one, and so on within each. Making any other call fa
 ended the node earlier.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator
 from datetime import datetime, timedelta

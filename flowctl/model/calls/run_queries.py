@@ -4,8 +4,6 @@ A run has one status, but may wait for several things. For example, a run that i
 wait for an approval.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import TypeVar

@@ -5,8 +5,6 @@ children of a list. The outermost pattern of a returned composition has no recor
 (`returned_patterns.py`).
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from datetime import datetime, timedelta

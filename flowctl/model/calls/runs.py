@@ -4,8 +4,6 @@ A call is open from its send to its end, whether or not it has a record. A run h
 no open call, and no gather or join awaits the retry of a failed one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 

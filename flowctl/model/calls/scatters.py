@@ -7,8 +7,6 @@ if a gather of the generator is on the way to the join (`Collector.forked`), or 
 sends single values into single branches (`is_directed`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flowctl.model.addresses import QueueName

@@ -3,8 +3,6 @@
 Such a run has no parent, so an event of the sending call names it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import datetime

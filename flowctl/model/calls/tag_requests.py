@@ -6,8 +6,6 @@ tags of other messages, so a cancellation also becomes a `TagRule`. That is a ke
 only digests of the tags.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """The spellings of a UUID in a tag, which all select the same runs."""
 
-from __future__ import annotations
-
 import re
 from uuid import UUID
 

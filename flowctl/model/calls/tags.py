@@ -4,8 +4,6 @@ Tags belong to the run, so later messages do not carry them. A message has the t
 only until they are on record.
 """
 
-from __future__ import annotations
-
 import re
 import zlib
 from collections.abc import Iterable, Mapping, Sequence

@@ -20,8 +20,6 @@ the second item, ticket 1 arrives in an absence. `bill` then has both, and runs 
 `failed_tickets` covers calls that fail, and `state/calls/gathers.py` counts what has arrived.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from enum import Enum

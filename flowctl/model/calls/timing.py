@@ -4,8 +4,6 @@ Times of two processes are comparable if both run since the same boot. Between h
 within each process are known.
 """
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 Step = tuple[str, float]

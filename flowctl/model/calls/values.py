@@ -1,7 +1,5 @@
 """The values that calls receive and return, and the limits of their sizes in bytes."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from flowctl.errors import TooLarge

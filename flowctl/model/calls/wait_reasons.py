@@ -3,8 +3,6 @@
 The enums are separate, because some of their values are stored or public, and their orders differ.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The tags of messages that no worker has received yet."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flowctl.model.calls.bound_inputs import named_arguments

@@ -1,7 +1,5 @@
 """One view of all that waits in the database: held calls, values in joins, and delayed messages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 

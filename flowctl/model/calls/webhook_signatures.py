@@ -1,7 +1,5 @@
 """The signatures of GitHub, Stripe, Slack and Standard Webhooks. Header names are lower case."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import hmac
@@ -116,7 +114,7 @@ def _key(scheme: Scheme, secret: str) -> bytes:
     text = secret.strip().removeprefix("whsec_").rstrip("=")
     try:
         key = base64.b64decode(text + "=" * (-len(text) % 4), validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         key = b""
     if not key:
         raise Misconfigured(

@@ -1,7 +1,5 @@
 """Roles, the rights that they include, accounts, and tokens of the HTTP API."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from enum import StrEnum
 

@@ -1,7 +1,5 @@
 """What a cluster knows about its backups."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime, timedelta
 

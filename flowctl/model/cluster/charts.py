@@ -1,7 +1,5 @@
 """Charts as data, and the traffic that the scheduler records for them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from datetime import datetime
 from enum import StrEnum

@@ -4,8 +4,6 @@ The schema is described in docs/reference/records.md#events; `VERSION` changes w
 or changes its meaning. A call produces `received`, `prerun` and `postrun` for each attempt, once.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime, timedelta

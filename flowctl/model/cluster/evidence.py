@@ -4,8 +4,6 @@
 is stored as JSON in the row of the rollout.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 

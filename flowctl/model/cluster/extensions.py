@@ -1,7 +1,5 @@
 """What the daemons report about their extensions."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 

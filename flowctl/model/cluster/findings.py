@@ -1,7 +1,5 @@
 """What a check reports about an object, the cluster or the installation."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Nodes, agents, deployments and workers. Sizes are in bytes."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from enum import StrEnum
 

@@ -1,7 +1,5 @@
 """The hosts that `flowctl host` manages."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import Struct

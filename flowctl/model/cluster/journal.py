@@ -1,7 +1,5 @@
 """Entries of the change log: who changed what, and how it can be undone."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 from typing import Any

@@ -1,7 +1,5 @@
 """The labels of agents."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

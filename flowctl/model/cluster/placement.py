@@ -1,7 +1,5 @@
 """Placement: the fleet, changes that the scheduler plans, and what an agent runs."""
 
-from __future__ import annotations
-
 from msgspec import Struct, structs
 
 from flowctl.model.addresses import QueueName

@@ -5,8 +5,6 @@ until they add up to the present depth. A sample has either `traffic`, with the 
 period, or the number of `ready` or `unacked` messages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from typing import NamedTuple

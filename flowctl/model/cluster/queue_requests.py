@@ -5,8 +5,6 @@ of people may only publish, and the leading scheduler does the rest for them. Th
 each request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import StrEnum
 

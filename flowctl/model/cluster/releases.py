@@ -1,7 +1,5 @@
 """Releases of flowctl, as processes report them."""
 
-from __future__ import annotations
-
 import re
 
 PREVIOUS = "0.8.0"

@@ -1,7 +1,5 @@
 """Reports of the daemons: heartbeats, measurements and processed due times."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 import msgspec

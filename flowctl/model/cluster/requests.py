@@ -1,7 +1,5 @@
 """Requests of commands to agents, workers and the scheduler, through the state database."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from enum import StrEnum
 

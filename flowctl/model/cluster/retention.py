@@ -1,7 +1,5 @@
 """Retention periods of records, by kind, with their defaults."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 DAY = 86400.0

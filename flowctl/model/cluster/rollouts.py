@@ -5,8 +5,6 @@ code of its processors, the stable side, is stored beside it. The rollout has th
 both versions; `recipe/changes/canary_changes.py` divides them.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 from enum import StrEnum
 

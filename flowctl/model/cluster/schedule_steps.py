@@ -1,7 +1,5 @@
 """The decision of the scheduler about the due times of one schedule."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import Struct

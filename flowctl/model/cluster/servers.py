@@ -1,7 +1,5 @@
 """The servers of a cluster, as one machine sees them. Sizes are in bytes."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 POSTGRES = "Postgres"

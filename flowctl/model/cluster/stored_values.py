@@ -1,7 +1,5 @@
 """Stored values, and the stores that hold them."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """The users of a host as which its agent runs the code of processors."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from flowctl.model.networks.flow import ProcessorSpec, SourceKind

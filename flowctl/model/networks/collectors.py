@@ -3,8 +3,6 @@
 They count the descendants by tickets (`model/calls/tickets.py`).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 

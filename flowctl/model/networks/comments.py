@@ -1,7 +1,5 @@
 """Comments in recipes."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 

@@ -1,7 +1,5 @@
 """A commit of a git source, and that of the working tree of a recipe."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import Struct

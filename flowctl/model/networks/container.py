@@ -1,7 +1,5 @@
 """The container that runs the code of a processor."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Annotated
 

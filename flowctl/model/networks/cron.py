@@ -1,7 +1,5 @@
 """Forms of cron expressions that other schedulers accept, rewritten to those of Debian's cron."""
 
-from __future__ import annotations
-
 import re
 
 NICKNAMES = {

@@ -5,8 +5,6 @@ it. So daemons and brokers treat them like all others. Recipes contain only the 
 stands for the network. `recipe.embedding` adds the copies, this module removes them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from msgspec import structs

@@ -6,8 +6,6 @@ requested and observed status, and a receipt. Durations are in seconds, sizes in
 A processor can stand for another network (`embedding.py`).
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from enum import StrEnum
 from typing import Annotated

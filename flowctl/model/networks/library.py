@@ -1,7 +1,5 @@
 """Entries of the library: processors with the plugs between them, to insert into networks."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import Struct

@@ -3,8 +3,6 @@
 Durations are in seconds. `declarations` explains the annotations.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Locks, with which one person prevents changes of a network or a processor by others."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import Struct

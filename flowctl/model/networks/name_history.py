@@ -14,8 +14,6 @@ The ID of a call with an idempotency key is derived from the `key_scope` of its 
 must not change that text, or the same key would run again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 from itertools import pairwise

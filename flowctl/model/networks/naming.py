@@ -3,8 +3,6 @@
 Names of networks, processors and sockets contain no dots, so these names can be parsed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec import structs

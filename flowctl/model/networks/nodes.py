@@ -4,8 +4,6 @@ All have queues, recorded calls, retries and error plugs. The type determines wh
 function means, or what replaces the function.
 """
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Named pages of charts, which users pin and which are stored with a network."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Annotated
 

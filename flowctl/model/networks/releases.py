@@ -1,7 +1,5 @@
 """When networks got their versions, for the marks on time axes."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """Memory and GPUs: what an agent offers, and what each executor of a processor reserves there."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 from msgspec import Struct

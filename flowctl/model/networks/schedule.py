@@ -1,7 +1,5 @@
 """Schedules of sockets."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Annotated
 

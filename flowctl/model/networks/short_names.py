@@ -1,7 +1,5 @@
 """The shortest name of each socket: `price` for `tasks.price`, if nothing else has that name."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

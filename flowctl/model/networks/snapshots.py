@@ -5,8 +5,6 @@ entries, and the name of the top one identifies the snapshot. So an edit adds on
 folders above it.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Collection, Mapping
 from typing import Literal, NamedTuple

@@ -1,7 +1,5 @@
 """Where the code of a processor comes from."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container
 from enum import StrEnum

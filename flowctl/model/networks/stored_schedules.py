@@ -1,7 +1,5 @@
 """Schedules as the table `schedule` stores them: the declared ones, and those of programs."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import Struct

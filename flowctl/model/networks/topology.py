@@ -1,7 +1,5 @@
 """The records that a network has once its spec is applied. Pure."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Any
 

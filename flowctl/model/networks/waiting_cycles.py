@@ -6,8 +6,6 @@ through a `max_length` are reported; over other plugs of a cycle, the source doe
 (`Assignment.unpaced`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 from flowctl.model.addresses import SocketName, processor_of

@@ -1,7 +1,5 @@
 """The steps at which a run waits without a process: a plug's delay, and a socket's join."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """Webhooks: sockets that other systems call without a token."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """The words for the user of an App, and those for the author of a recipe."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 

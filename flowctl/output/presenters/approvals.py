@@ -1,7 +1,5 @@
 """Listings and details of approvals."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from itertools import count, takewhile

@@ -1,7 +1,5 @@
 """Checks whether a listing is empty because a name in its filters does not exist."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from flowctl.errors import InvalidInput

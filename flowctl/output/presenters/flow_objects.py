@@ -3,8 +3,6 @@
 A page imports what only it needs, since a listing spends most of its time on imports.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Listings and details of changes and versions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Listings and details of hosts, their daemons and workers."""
 
-from __future__ import annotations
-
 from flowctl.output.presenters.selection import Page, Selection
 from flowctl.output.render.basics.table import Sheet, Table
 from flowctl.output.render.cluster import fleet as fleet_views

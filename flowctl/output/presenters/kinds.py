@@ -1,7 +1,5 @@
 """Maps each kind of object to its listing and its detail sheet, for the shell and the cockpit."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from importlib import import_module
 

@@ -1,7 +1,5 @@
 """Listings and details of queues."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial

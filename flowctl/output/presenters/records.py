@@ -1,7 +1,5 @@
 """Listings and details of calls and events, and the details of runs."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Listings and details of rollouts."""
 
-from __future__ import annotations
-
 from flowctl.output.presenters.selection import Page, Selection
 from flowctl.output.render.basics.table import Sheet, Table
 from flowctl.output.render.networks.rollouts import rollout_sheet, rollouts

@@ -1,7 +1,5 @@
 """The listing of runs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace

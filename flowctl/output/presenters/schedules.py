@@ -1,7 +1,5 @@
 """The listing of schedules, and the details of one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import count
 

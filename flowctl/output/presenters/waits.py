@@ -3,8 +3,6 @@
 A `Wait` counts the calls of one socket that wait for one reason, such as a limit or a join.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from flowctl.model.cuts import at_limit

@@ -3,8 +3,6 @@
 Keys and documents stay the same.
 """
 
-from __future__ import annotations
-
 import re
 from functools import cache, partial
 

@@ -9,8 +9,6 @@ that could have been chosen, whichever calls failed: the more there are, the lik
 fits by chance.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
@@ -209,7 +207,7 @@ def _decoded_input(value: Value | None) -> Any:
     try:
         is_json = value.content_type in (JSON, ARGUMENTS)
         return decoding.json_value(value.body) if is_json else value.body
-    except (msgspec.DecodeError, UnicodeError):
+    except msgspec.DecodeError, UnicodeError:
         return value.body
 
 

@@ -5,8 +5,6 @@ once. A set of calls is an integer with a bit for each (see `candidates.py`); th
 `bad`, have the lowest bits.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime

@@ -11,8 +11,6 @@ failures, and a family costs the logarithm of its correction. A condition is sig
 surprise less that cost reaches `_NEEDED`.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

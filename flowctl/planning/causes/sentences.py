@@ -1,7 +1,5 @@
 """Conditions and causes in words. Texts from inputs are quoted, short and printable."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Any

@@ -11,8 +11,6 @@ the movable ones, so moves come to an end.
 `movable.py` decides which executors may move, and `targets.py` which agents may receive them.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Callable, Iterator, Set
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Chooses the moves that empty the agents of `agent drain --move`, by each network's strategy."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from flowctl.extensions.kinds import STRATEGY

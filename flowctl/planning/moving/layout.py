@@ -1,7 +1,5 @@
 """A snapshot of the fleet, indexed by processor."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from functools import cached_property
 

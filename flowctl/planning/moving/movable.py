@@ -1,7 +1,5 @@
 """Which deployments the scheduler may move on its own: to balance the load, or to make room."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 

@@ -7,8 +7,6 @@ A processor that runs one call at a time must not run two during a move. Its new
 standby, which is paused until the old one has ended.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Set
 
 from msgspec import Struct

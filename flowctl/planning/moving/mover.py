@@ -6,8 +6,6 @@ reasons, in this order: to empty drained agents (`evacuation.py`), to make room 
 executors (`room_making.py`), and to even out the load (`balance.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Set
 from functools import partial
 

@@ -6,8 +6,6 @@ calls, so it needs no earlier one. `room_search.py` finds the room for one execu
 `placement.py` places the pending executors when their room is free.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Set
 from copy import copy

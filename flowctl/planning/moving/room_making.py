@@ -1,7 +1,5 @@
 """Carries out the plans of `room.py`, and keeps the room free until its executors are placed."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence, Set
 

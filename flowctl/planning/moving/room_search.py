@@ -8,8 +8,6 @@ if only slots are lacking, so it then never turns back. With memory and GPUs it 
 problem, and the search gives up after a bounded amount of work.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

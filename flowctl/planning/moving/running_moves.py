@@ -1,7 +1,5 @@
 """The moves in progress, and the limits that keep them gradual."""
 
-from __future__ import annotations
-
 from flowctl.model.cluster.fleet import Agent, Deployment
 from flowctl.planning.desired_concurrency import is_serial
 from flowctl.planning.moving.layout import Layout, owner_of

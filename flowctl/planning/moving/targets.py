@@ -6,8 +6,6 @@ have been open for `delay` seconds. An agent departs when it is lost, stops or i
 that executors do not follow a host that comes and goes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Set
 from dataclasses import dataclass
 from math import inf

@@ -1,7 +1,5 @@
 """Chooses the copies that end because their use of memory keeps production away from an agent."""
 
-from __future__ import annotations
-
 from flowctl.model.cluster.fleet import Agent, Deployment
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.states import Desired

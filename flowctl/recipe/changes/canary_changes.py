@@ -6,8 +6,6 @@ changes are deferred until the promotion, so the calls of the stable side notice
 trial is the network that is stored meanwhile. `names` are the processors with two sides.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Changes of a network in one line of text."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

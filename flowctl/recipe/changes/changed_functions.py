@@ -4,8 +4,6 @@
 changed outside of the recipe, in the words of the reports, such as `variables`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from flowctl.model.networks.flow import ProcessorSpec, SocketSpec, SourceKind

@@ -1,7 +1,5 @@
 """Copies of processors, with the plugs between them. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from itertools import count
 

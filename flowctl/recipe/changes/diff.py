@@ -5,8 +5,6 @@ their processor, so a change of a socket appears twice: as a change of the socke
 `sockets` of its processor. The change log stores each object once, as a `Difference`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any, Literal
 

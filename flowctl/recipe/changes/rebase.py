@@ -4,8 +4,6 @@ The end of a rollout needs this: an operator may have paused a schedule or set a
 the canary ran. Unlike `diff.revert`, it never refuses.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

@@ -4,8 +4,6 @@ A plan has these as one removed and one added object, so this module finds such 
 a task that gets another processor is the removed `tasks.price` and the added `fast.price`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping
 

@@ -5,8 +5,6 @@ environment. The tool is uv, Poetry or pip. A package inside the project is impo
 where possible, so that an edit needs no build; otherwise the tool installs the package.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 import tomllib

@@ -1,7 +1,5 @@
 """Find the file that lists the dependencies of a source, and the tool that reads it."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 import tomllib

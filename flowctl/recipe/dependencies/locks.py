@@ -11,8 +11,6 @@ without a checkout. Poetry has no export without a plugin.
 The order in which local packages are added is part of that key, too.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence

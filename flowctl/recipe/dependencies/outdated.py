@@ -15,8 +15,6 @@ replace this check:
 - The machine that makes a plan may have neither tool.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterable, Sequence
 from urllib.parse import parse_qsl, unquote, urlsplit

@@ -4,8 +4,6 @@ These lists are requirements files, and the `requirements` of a processor. Witho
 their project, they would get a public package in place of a private one with the same name.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 

@@ -5,8 +5,6 @@ from its folder, so that an edit needs no build; an archive or a package with ex
 installed.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator, Sequence

@@ -5,8 +5,6 @@ needs no build, it is imported from its folder: its line becomes its name, and `
 what it requires. Otherwise its line becomes `./PATH`, which the installer builds.
 """
 
-from __future__ import annotations
-
 import argparse
 import posixpath
 import re

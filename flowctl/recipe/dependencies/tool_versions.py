@@ -1,7 +1,5 @@
 """The versions of uv and Poetry with which hosts install a project."""
 
-from __future__ import annotations
-
 import re
 
 from packaging.specifiers import SpecifierSet

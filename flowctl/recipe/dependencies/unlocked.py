@@ -5,8 +5,6 @@ that packages may come from. Both tools declare these in a table for each packag
 of `tool.uv.sources`.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator, Sequence

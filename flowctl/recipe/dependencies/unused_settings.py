@@ -1,7 +1,5 @@
 """Warnings about project settings that would change its packages, but that builds do not use."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable, Iterator

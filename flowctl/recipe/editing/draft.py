@@ -4,8 +4,6 @@ A draft remembers the network that it is based on. If other users change that ne
 meantime, `rebase` merges both, setting by setting.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from functools import cached_property

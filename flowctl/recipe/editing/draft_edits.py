@@ -3,8 +3,6 @@
 The order of objects is left to validation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace

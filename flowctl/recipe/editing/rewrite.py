@@ -4,8 +4,6 @@ Only the lines of keys and plugs that differ are changed, so comments, order and
 others stay.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise

@@ -4,8 +4,6 @@ The name `a.b-c.dead` fits the plug from `a.b` to `c.dead`, and the dead letters
 `a.b-c`. Stored networks may have such plugs, so they are not refused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from flowctl.model.addresses import (

@@ -13,8 +13,6 @@ Here, the queues that share the processor of a Celery worker count as one.
   `mail: {concurrency: 8}` changes only that key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any

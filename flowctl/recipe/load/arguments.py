@@ -1,7 +1,5 @@
 """The arguments that calls of a socket need, as far as its code is available. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from flowctl.model.addresses import socket_name

@@ -5,8 +5,6 @@ entry. So an entry keeps the socket that it has in the recipe or in the applied 
 has its name.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence

@@ -7,8 +7,6 @@ to `notes`, and building continues. `notes.has` avoids a second report: `read` l
 value, which would look like a missing one.
 """
 
-from __future__ import annotations
-
 import re
 import zlib
 from collections import Counter

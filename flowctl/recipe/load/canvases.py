@@ -4,8 +4,6 @@ Such a processor has two sockets: `start` receives the input, `complete` forward
 from `start` is changed to one from `complete`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 

@@ -5,8 +5,6 @@ given by path: `processors.parse.concurrency`, `plugs[3].to`. `notes.has` skips 
 that is reported as invalid already, because the spec has a default in its place.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

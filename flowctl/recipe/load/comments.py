@@ -5,8 +5,6 @@ stores the comments of its recipe (`kept_comments.py`), with the name of a plug 
 number.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterator

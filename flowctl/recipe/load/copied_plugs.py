@@ -10,8 +10,6 @@ renaming yet. So these plugs keep the name that they have in the database, as lo
 processors differ from the derived one.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence

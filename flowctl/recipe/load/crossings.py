@@ -8,8 +8,6 @@ the entries `a` and `b` both lead to the exit `c`, a plug from `a` also gets the
 at `b`. A `Crossing` reports this.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass

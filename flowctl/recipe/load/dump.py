@@ -7,8 +7,6 @@
 and PyYAML writes those. Some structs have a short form: `retry: 3` stands for `retry: {max: 3}`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

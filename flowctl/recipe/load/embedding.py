@@ -12,8 +12,6 @@ Suppose that the network `tax` is `rate.find -> sum.add`, and a recipe has `vat:
 `flowctl/model/networks/embedding.py` removes the copies again.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """The spec of a network as a copy in an environment. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from msgspec import structs

@@ -1,7 +1,5 @@
 """Checks an event against the type of its socket, for senders and workers. Pure."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -6,8 +6,6 @@ drop the inherited values, unless these come from the same file as the tag or fr
 Files are counted from 0. An `owner` is the path of a processor, or `()` for the top level.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """Checks the input of a call against its socket's schemas, for workers and the HTTP API. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any

@@ -1,7 +1,5 @@
 """Reads the comments of a recipe, which its network keeps for the next export."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec import Struct, structs

@@ -3,8 +3,6 @@
 `Recipe.source` has this name, and the database stores it as `Network.recipe`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 _SEPARATOR = " -f "

@@ -1,7 +1,5 @@
 """The files and applications that describe networks, and which of them belong together."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 

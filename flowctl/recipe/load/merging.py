@@ -6,8 +6,6 @@ what a value is: a short form, a JSON value that is replaced as a whole, or a re
 The argument `path` is a tuple of keys, since names of variables and labels may contain dots.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any

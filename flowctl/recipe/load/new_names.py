@@ -1,7 +1,5 @@
 """The specs of a network in which a processor has another name. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from msgspec import structs

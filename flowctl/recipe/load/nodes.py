@@ -1,7 +1,5 @@
 """Routers, gates, approvals, events, webhooks, data and schemas in recipes: reading and checks."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any

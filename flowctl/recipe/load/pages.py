@@ -3,8 +3,6 @@
 The key has named lists of charts (`Pin`) for the monitor of the cockpit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -5,8 +5,6 @@ Limits of length, nesting and aliases are checked while reading. Files are read 
 function of the caller.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace

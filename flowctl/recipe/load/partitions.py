@@ -3,8 +3,6 @@
 These keys can divide the calls of a socket into partitions, by a field of their input.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from flowctl.model.addresses import socket_name

@@ -4,8 +4,6 @@ A sender may choose any queue, where the socket for other tasks would receive th
 with one of these options gets a socket in each queue, and the other tasks stay as they are.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -7,8 +7,6 @@ A `Kind` describes what is expected, a `Node` is what the YAML contains, and `pa
 as `processors.price.retry`. Problems are added to `notes`.
 """
 
-from __future__ import annotations
-
 import json
 import unicodedata
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Checks what a program or a task gives for a run-time schedule. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, NoReturn, TypeVar
@@ -124,7 +122,7 @@ def _with_offset(schedule: Schedule) -> str:
         at = datetime.fromisoformat(schedule.at)
         at = at if at.tzinfo else at.replace(tzinfo=ZoneInfo(schedule.timezone))
         return at.astimezone(ZoneInfo(schedule.timezone)).isoformat()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise InvalidInput(
             f'invalid time "{schedule.at}"', remedy="write it as 2030-01-31T06:00"
         ) from None

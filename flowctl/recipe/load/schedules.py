@@ -1,7 +1,5 @@
 """Validation of schedules."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
@@ -79,5 +77,5 @@ def is_zone(name: str) -> bool:
         return True
     try:
         return bool(ZoneInfo(name).key)
-    except (ZoneInfoNotFoundError, ValueError, OSError):
+    except ZoneInfoNotFoundError, ValueError, OSError:
         return False

@@ -1,7 +1,5 @@
 """Check that functions and arguments exist in the code, if it is available."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Callable, Mapping, Sequence
 

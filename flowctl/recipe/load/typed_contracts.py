@@ -1,7 +1,5 @@
 """Compiles the schemas that the annotations of a task give, for checks without its code."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from datetime import date, datetime, time, timedelta

@@ -1,7 +1,5 @@
 """Warnings about settings and defaults that can give a wrong result or status. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 

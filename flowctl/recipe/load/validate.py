@@ -1,7 +1,5 @@
 """Validation of networks that were not read from text, by the same rules as recipes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Validation of a network after an edit; only the changed objects are read again. Pure."""
 
-from __future__ import annotations
-
 from msgspec import json, structs
 
 from flowctl.model.networks.flow import NetworkSpec

@@ -3,8 +3,6 @@
 Undefined names stay as text, since shells and pip use the syntax too.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Iterator, Mapping

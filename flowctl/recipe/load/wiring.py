@@ -1,7 +1,5 @@
 """Validation of plugs: ends, duplicates, names, cycles, gathers and delays."""
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 

@@ -3,8 +3,6 @@
 `Section.close` reports the keys that were not read, so some keys are read only to accept them.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from pathlib import PurePath

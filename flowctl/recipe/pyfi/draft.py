@@ -3,8 +3,6 @@
 The tables for `Section.close` have the keys without an equivalent, each with a hint for the user.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Callable, Container

@@ -4,8 +4,6 @@ PYFI nests processors in agents, and agents in nodes, which are hosts. The table
 `Section.close` have the keys without an equivalent, each with a hint for the user.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 The tables for `Section.close` have the keys without an equivalent, each with a hint for the user.
 """
 
-from __future__ import annotations
-
 from urllib.parse import parse_qs, urlsplit
 
 from flowctl.model.addresses import socket_name, socket_queue

@@ -1,7 +1,5 @@
 """Values of a PYFI file. What is not read is reported as having no equivalent."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 

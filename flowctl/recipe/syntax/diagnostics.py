@@ -5,8 +5,6 @@ marks the position of each path. Later checks give only a path, and their proble
 of that path, or of the nearest one above it that the text has.
 """
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Iterable, Mapping
 from itertools import islice

@@ -4,8 +4,6 @@ Unquoted words are read by the rules of JSON, not of YAML 1.1: only `true` and `
 booleans (so `on:` is a key and `no` is a country), `010` is ten, `1:30` and dates are text.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping

@@ -3,8 +3,6 @@
 They are derived from `schema.describe`, which describes a recipe after merging.
 """
 
-from __future__ import annotations
-
 from flowctl.recipe.syntax.kinds import Json
 from flowctl.recipe.syntax.schema import describe
 

@@ -9,8 +9,6 @@ The grammar is that of Python expressions, read by its parser and never evaluate
 - a name that is not valid in Python may be quoted: `"odd-name.rows"`, `"other/parse.rows"`
 """
 
-from __future__ import annotations
-
 import ast
 import json
 import re

@@ -4,8 +4,6 @@ Names that are defined by imports or assignments may be functions as well; `Modu
 checks accept them.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import warnings

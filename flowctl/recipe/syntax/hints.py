@@ -1,7 +1,5 @@
 """Suggestions for unknown keys: terms of other tools, and keys in the wrong place."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from functools import cache

@@ -3,8 +3,6 @@
 A plan does not import the modules of a recipe: their packages may exist only on the hosts.
 """
 
-from __future__ import annotations
-
 import ast
 import sys
 import warnings
@@ -50,7 +48,7 @@ def _imported_modules(text: str, module: str) -> list[str]:
     try:
         with warnings.catch_warnings(action="ignore"):
             return list(_module_candidates(ast.parse(text), module))
-    except (SyntaxError, ValueError, RecursionError, MemoryError):
+    except SyntaxError, ValueError, RecursionError, MemoryError:
         return []
 
 

@@ -4,8 +4,6 @@ Schemas may only refer to parts of themselves, because the library would otherwi
 from the network during a call.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from typing import Any

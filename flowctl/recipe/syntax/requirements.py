@@ -1,7 +1,5 @@
 """Lines of `requirements`, read as pip reads them. Recipes and builds use the same checks."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ Each function returns the reason why a text is refused, or an empty one. They ar
 recipe is read, and again before the program is run.
 """
 
-from __future__ import annotations
-
 import re
 from urllib.parse import urlsplit
 

@@ -7,8 +7,6 @@ The model names formats as text, in lower case: `RecipeKey(..., "named")` means 
 `struct_keys` looks them up, so a constant without a visible use may still be needed.
 """
 
-from __future__ import annotations
-
 import keyword
 import re
 import shlex

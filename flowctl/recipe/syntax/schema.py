@@ -7,8 +7,6 @@ The parser uses these tables, and `describe` converts them to a JSON Schema for 
 unpack its result depend on that order.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from flowctl.model.calls.canvas import CanvasKeys

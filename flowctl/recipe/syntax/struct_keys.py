@@ -7,8 +7,6 @@ A field declares its key with a `RecipeKey` in its annotation, which is `field.k
 `format` names constants of `scalars`.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from enum import Enum, EnumType

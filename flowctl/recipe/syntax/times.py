@@ -1,7 +1,5 @@
 """Durations and times as users write them in commands and in the cockpit."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta, tzinfo
 
 from flowctl.base.regex import lazy_compile

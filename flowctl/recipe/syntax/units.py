@@ -3,8 +3,6 @@
 `parse_...` returns exactly the number that was given to `..._text`.
 """
 
-from __future__ import annotations
-
 import re
 
 from flowctl.base.regex import lazy_compile

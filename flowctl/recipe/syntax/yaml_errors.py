@@ -3,8 +3,6 @@
 A frequent cause in pasted text is a character of `BLANK`, such as a no-break space.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from typing import NamedTuple

@@ -9,8 +9,6 @@
 Files of earlier releases lack the second table, and these releases ignore it.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping

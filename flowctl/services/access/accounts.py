@@ -10,8 +10,6 @@ The role of an account may belong to another installation on the same server (`a
 only the servers limit such a user.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import secrets
@@ -278,7 +276,7 @@ def renew_permissions(control: Control, accounts: Sequence[Account]) -> str:
             if users.save(account.name):
                 users.put(account)
                 users.disconnect(account.name)
-        except (Conflict, InvalidInput, Unavailable):
+        except Conflict, InvalidInput, Unavailable:
             unchanged.append(account.name)
 
     return f"{first_of(unchanged)} {_AFTER_UPDATE}" if unchanged else ""

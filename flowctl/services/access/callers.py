@@ -1,7 +1,5 @@
 """The sockets that a token or an account with the role `caller` is limited to."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TypeVar
 

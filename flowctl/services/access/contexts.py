@@ -3,8 +3,6 @@
 tomlkit keeps comments and order; it is loaded only for writing.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from pathlib import Path

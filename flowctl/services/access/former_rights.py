@@ -3,8 +3,6 @@
 Until then they stay, so that `undo` returns the network with them.
 """
 
-from __future__ import annotations
-
 from msgspec import structs
 
 from flowctl.base.text.formatting import first_of

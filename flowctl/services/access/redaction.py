@@ -4,8 +4,6 @@ Known values are replaced wherever they occur. Other passwords, tokens and keys 
 what surrounds them, such as `password=` or a URL.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping

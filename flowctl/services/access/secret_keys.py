@@ -6,8 +6,6 @@ Hosts that run agents have a copy. A new key is added to the file, and the older
 values that were encrypted with them.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from pathlib import Path

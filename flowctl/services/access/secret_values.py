@@ -5,8 +5,6 @@ The database has only public keys, so any client can encrypt; `secret_keys.py` h
 secrets from environment variables.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable, Mapping

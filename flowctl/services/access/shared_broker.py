@@ -1,7 +1,5 @@
 """Finds what accounts can use of other applications in the same virtual host of RabbitMQ."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flowctl.base.text.formatting import plural

@@ -1,7 +1,5 @@
 """Create, check and delete tokens of the HTTP API."""
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """What a processor, socket or plug did lately: its latest calls and failures with their inputs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple

@@ -5,8 +5,6 @@ the message, which stays held until the scheduler or a worker has seen the decis
 without an account can decide one call through a link with a secret token.
 """
 
-from __future__ import annotations
-
 import hmac
 from collections.abc import Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 They are checked against the schemas that its workers derived from the annotations.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

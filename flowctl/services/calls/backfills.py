@@ -3,8 +3,6 @@
 They are recorded here, and sent by the scheduler.
 """
 
-from __future__ import annotations
-
 import shlex
 from bisect import bisect_left
 from collections.abc import Sequence

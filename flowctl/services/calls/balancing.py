@@ -1,7 +1,5 @@
 """A function as a target: every socket that runs it, the least busy of them, or all of them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from msgspec import Struct, structs

@@ -1,7 +1,5 @@
 """Lists the entries that the code of a Celery application sends, beside flowctl's schedules."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

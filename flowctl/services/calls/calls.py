@@ -10,8 +10,6 @@ Two statuses end a call without an outcome: `SUPERSEDED` if a debounce ran a lat
 `replies.py` recognizes the state of a call by comparing it with the sentences here.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence

@@ -5,8 +5,6 @@ A cancellation has two steps, so that many cancellations wait only once: request
 row (`confirmations.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial

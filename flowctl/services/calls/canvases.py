@@ -4,8 +4,6 @@ The sender commits the tree and its first messages in one transaction, so the ca
 the sender fails: the scheduler publishes the remaining messages from the outbox.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING

@@ -6,8 +6,6 @@ mailbox of a deployment, whose worker passes the command to the process that has
 `worker_ready`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from datetime import datetime
 from typing import Any

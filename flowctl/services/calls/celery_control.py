@@ -6,8 +6,6 @@ Each deployment of a live agent is one of Celery's workers, named `PROCESSOR@HOS
 without a process. Beat does not count as a worker, so it does not answer `ping`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """Running, waiting and delayed calls, in the form in which Celery's workers list their requests."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Mapping
 from contextlib import suppress

@@ -4,8 +4,6 @@ Workers usually confirm within milliseconds. Only if one is late is it worth fin
 calls are, which may need a search of the queues.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import partial

@@ -4,8 +4,6 @@ A call is recorded only when it has run for a while, and its input only at its e
 gets an entry with its input when it is enqueued, and one for each failed attempt.
 """
 
-from __future__ import annotations
-
 import json
 from contextlib import suppress
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Finds the runs that already replay calls, so that nobody repeats their work by mistake."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Selects the failed calls that `flowctl errors` lists, retries or gives up."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple

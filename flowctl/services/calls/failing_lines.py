@@ -1,7 +1,5 @@
 """Find the line of a processor's code in which a call failed."""
 
-from __future__ import annotations
-
 import re
 
 from flowctl.model.calls.call_queries import CallFilter

@@ -1,7 +1,5 @@
 """Failures grouped by socket and exception, with their dead letters and common traits."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 

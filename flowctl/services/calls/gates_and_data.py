@@ -1,7 +1,5 @@
 """Operate processors of the types gate and data."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flowctl.errors import InvalidInput, NotFound

@@ -4,8 +4,6 @@ The target of such a plug may have cleaned up. A retry then continues a run whos
 undone. The failure of a step goes over the plugs of the outermost task or canvas around it.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from contextlib import suppress

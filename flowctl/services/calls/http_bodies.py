@@ -1,7 +1,5 @@
 """The body of an HTTP request as a value: JSON, the fields of a form, text, or bytes."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import codecs

@@ -1,7 +1,5 @@
 """Parse JSON input strictly; errors name the likely cause and the remedy."""
 
-from __future__ import annotations
-
 import json
 import re
 

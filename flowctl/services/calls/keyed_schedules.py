@@ -4,8 +4,6 @@ They are no part of a recipe. Like sends, a program's changes need the right to 
 ignore locks, and are not in the history. Commands add both (`schedules.py`).
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from flowctl.errors import Denied, StateDenied

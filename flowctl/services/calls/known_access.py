@@ -4,8 +4,6 @@ It is renewed also without requests. Otherwise a token or an address that was re
 work again in an outage.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

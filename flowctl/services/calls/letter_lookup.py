@@ -1,7 +1,5 @@
 """Finds the dead letters of failed calls."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence, Set
 from typing import NamedTuple

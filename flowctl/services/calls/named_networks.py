@@ -1,7 +1,5 @@
 """The networks that names and IDs lead to, for a comparison with the selected network."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from contextlib import suppress

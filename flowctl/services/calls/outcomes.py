@@ -5,8 +5,6 @@ distinguishes them by searching the queues. A message that is on its way can esc
 wait ends only after two in a row have missed it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from math import inf

@@ -3,8 +3,6 @@
 `overlap` holds back only due times. A retried call starts at once.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 

@@ -5,8 +5,6 @@ received it, or has not. `Broker.offer` gives a message directly to a consumer, 
 the queue.
 """
 
-from __future__ import annotations
-
 import copy
 from collections import deque
 from collections.abc import Callable, Collection, Mapping, Sequence

@@ -4,8 +4,6 @@ A call is recorded when a worker commits it, or after it has run for a second. U
 message exists.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 

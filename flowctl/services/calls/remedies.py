@@ -4,8 +4,6 @@ Each remedy comes from the checks of the command that it names. These may read d
 not call them in each round of a wait.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 
@@ -48,7 +46,7 @@ def of_failure(control: Control, call: Call, *, has_no_letter: bool = False) -> 
         must_end_run = ends_run and reported_failures.is_awaited(control, call)
         if must_end_run or refusal.remedy_gives_up == "call":
             return remedy
-    except (Denied, BrokerUnavailable):
+    except Denied, BrokerUnavailable:
         pass  # the dead letters cannot be read; usually the call has one
     return f"{remedy}; flowctl errors rm {call.id[:12]} gives it up"
 

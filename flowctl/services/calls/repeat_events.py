@@ -1,7 +1,5 @@
 """Notes which failures the replay of a version or a tag has retried; a later plan skips them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from flowctl.model.calls.calls import Call, Event

@@ -1,7 +1,5 @@
 """Builds and sends the message that repeats a recorded call, for a replay or a retry."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import Struct, structs

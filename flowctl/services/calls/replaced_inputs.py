@@ -1,7 +1,5 @@
 """The input that a user gives to a retry or replay in place of the recorded one."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 

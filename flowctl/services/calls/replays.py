@@ -4,8 +4,6 @@
 of many calls.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import structs
@@ -110,7 +108,7 @@ def _replay_command(control: Control, name: str) -> str:
             control.store.traffic.calls.without_input([old.id])
         )
         _replay_target(control, old, is_edited=needs_input)
-    except (NotFound, Refused, Denied):
+    except NotFound, Refused, Denied:
         return ""
     return f"flowctl replay {old.id[:12]}" + (" --input JSON" if needs_input else "")
 

@@ -5,8 +5,6 @@ worker ends between commit and reply), so the records are polled as well, at lon
 a reply address in the call only the records are polled, at short intervals first.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress

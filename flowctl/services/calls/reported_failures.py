@@ -7,8 +7,6 @@ report the failure of another call. A retry of such a report would repeat work t
 A `Breakage` (`model/calls/canvas.py`) records where a canvas failed, and which call caused that.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple

@@ -4,8 +4,6 @@
 restart is accepted even if its queue is full.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import structs

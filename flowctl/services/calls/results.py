@@ -4,8 +4,6 @@ If the value entered a network that is used as a processor, the result is the fi
 it.
 """
 
-from __future__ import annotations
-
 from flowctl.errors import NotFound
 from flowctl.model.addresses import processor_of
 from flowctl.model.calls.call_queries import CallFilter

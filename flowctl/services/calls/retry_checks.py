@@ -4,8 +4,6 @@ A retry by a filter skips the others, and a retry by IDs refuses them. Each `by_
 returns two lists: the calls that pass its check, and those that do not.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence, Set
 from functools import partial
 

@@ -7,8 +7,6 @@ sent as a new call of the same run; only a step of a canvas, and a stream, keep 
 A failure that only reports other failures is replaced by these; see `reported_failures.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

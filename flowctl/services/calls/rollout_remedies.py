@@ -1,7 +1,5 @@
 """What to do after a rollout, which depends on the failed calls that its canary has left."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from flowctl.errors import Denied, NotFound

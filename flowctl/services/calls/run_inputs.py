@@ -1,7 +1,5 @@
 """Reads the input with which a run began, for `context.run_input`."""
 
-from __future__ import annotations
-
 from flowctl.errors import Refused
 from flowctl.model.addresses import queue_prefix
 from flowctl.model.calls.inputs import ARGUMENTS, as_json

@@ -1,7 +1,5 @@
 """Follows a run until it has ended, and describes its state in one sentence."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from math import inf

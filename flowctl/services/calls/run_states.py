@@ -1,7 +1,5 @@
 """Reads the `RunState` of runs (`model/calls/runs.py`) for all interfaces."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 from typing import NamedTuple

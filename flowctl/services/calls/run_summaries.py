@@ -1,7 +1,5 @@
 """The status and the progress of a run, for its sender; the cost is that of `run_states.py`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from flowctl.model.calls.cancellation_keys import ANYWHERE, Recipient

@@ -1,7 +1,5 @@
 """Lists schedules with their last and next calls: all declared ones, and a page of the others."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime

@@ -4,8 +4,6 @@ An address such as `report` names the schedule that a task declares, and `report
 run-time schedules.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Checks the events that programs send, and gives equal values without a key the same ID."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 

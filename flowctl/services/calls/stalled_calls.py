@@ -3,8 +3,6 @@
 A processor that is paused or stopped is no such case: somebody holds its calls back on purpose.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ So a reader gets each value once and in order, whatever happens to workers, and 
 nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 

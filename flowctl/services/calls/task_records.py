@@ -4,8 +4,6 @@ The state of a task combines the outcome of its call with the entry that Celery 
 such as progress or a saved group (`portable/celery/entries.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flowctl.model.calls.values import JSON, Value

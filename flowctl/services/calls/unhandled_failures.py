@@ -5,8 +5,6 @@ a value, or whose step was removed or purged; of a gather or join that cannot ge
 a call whose outcome could not be recorded. One counts until it is settled.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Deliveries to webhooks: check signatures, derive the input of the call, and record refusals."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

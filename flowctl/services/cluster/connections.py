@@ -1,7 +1,5 @@
 """Compares the connections that a cluster needs with the limits of its servers."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 

@@ -5,8 +5,6 @@ for each one that it cannot move. The last argument of a blocked `ConditionState
 seconds after which the wait gives up.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import timedelta
 

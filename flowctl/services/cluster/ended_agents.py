@@ -1,7 +1,5 @@
 """Agents of this machine whose process has ended, although the database shows them as alive."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The extensions of the leading scheduler: whether it has those of a recipe, and which fail."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from flowctl.base.system import entry_points

@@ -1,7 +1,5 @@
 """Nodes, agents, deployments, workers and schedulers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 

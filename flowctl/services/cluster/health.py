@@ -5,8 +5,6 @@ A wait ends early if an obstacle lasts, such as a missing scheduler or a lack of
 status is derived here from the deployments and workers of the processor.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Container, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Lock networks and processors against changes by other people."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TypeVar
 

@@ -1,7 +1,5 @@
 """Probes whether the database and the broker accept changes now."""
 
-from __future__ import annotations
-
 from flowctl.errors import BrokerUnavailable, Denied, StateUnavailable
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.planning import findings

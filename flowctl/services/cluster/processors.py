@@ -5,8 +5,6 @@ the processor stands for that other network, whose copied processors do the work
 (`model/networks/embedding.py`). Only a copied processor has a `spec.original`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 

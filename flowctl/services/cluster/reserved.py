@@ -1,7 +1,5 @@
 """What agents have left of the slots, memory and GPUs that they offer."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """The running calls that an operation waits for, and how it cuts them short."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TypeVar
 

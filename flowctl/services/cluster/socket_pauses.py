@@ -1,7 +1,5 @@
 """Pause and resume single sockets, while the others of their processors continue."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 from flowctl.base.text.formatting import first_of

@@ -1,7 +1,5 @@
 """The installed distribution of flowctl, and others that install files of the same names."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from importlib.metadata import Distribution, PackageNotFoundError, distribution, distributions

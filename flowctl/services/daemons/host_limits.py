@@ -3,8 +3,6 @@
 The limits of a control group also apply to the groups in it, so all groups up to the root count.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from contextlib import suppress

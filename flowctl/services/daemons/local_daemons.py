@@ -4,8 +4,6 @@ Their pids and start times are recorded in the run directory, so that `down` nev
 process that reused a pid.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import signal
@@ -91,7 +89,7 @@ def recorded_daemons(paths: Paths) -> list[Member]:
     """Return all recorded daemons, running or not."""
     try:
         return decoding.decode(record_file(paths).read_bytes(), list[Member])
-    except (OSError, msgspec.MsgspecError):
+    except OSError, msgspec.MsgspecError:
         return []
 
 
@@ -332,7 +330,7 @@ def message_of(line: str) -> str:
     """Return the message of a log line in JSON, and any other line as it is."""
     try:
         return str(decoding.decode(line, dict[str, Any])["message"])
-    except (msgspec.MsgspecError, KeyError):
+    except msgspec.MsgspecError, KeyError:
         return line
 
 

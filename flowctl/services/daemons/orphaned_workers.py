@@ -3,8 +3,6 @@
 A worker outlives its agent by minutes, so that a restart of the agent interrupts no call.
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Mapping
 from pathlib import Path

@@ -3,8 +3,6 @@
 A copy has their settings, sockets and inner plugs, but no messages or history.
 """
 
-from __future__ import annotations
-
 from msgspec import Struct, structs
 
 from flowctl.base.text.environments import environment_in_name

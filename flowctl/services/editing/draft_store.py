@@ -3,8 +3,6 @@
 Each has one file, which only its user can read.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Mapping

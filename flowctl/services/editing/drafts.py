@@ -4,8 +4,6 @@ A `Draft` (`recipe/editing/draft.py`) has the edits that a user has made in the 
 applied yet. `rebase` merges a draft with what others have changed since the draft began.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from contextlib import suppress
 

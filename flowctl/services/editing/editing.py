@@ -4,8 +4,6 @@ The edited text is planned against the current network. The edit is refused if a
 the object in the meantime.
 """
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import dataclass, field, replace
 from pathlib import Path

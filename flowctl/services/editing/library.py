@@ -3,8 +3,6 @@
 A processor that comes from the library names its origin in the recipe key `library`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cache

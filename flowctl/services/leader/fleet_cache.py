@@ -5,8 +5,6 @@ are read. `CachedFleet.reading` then stays the same, and the jobs skip what they
 rest.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from msgspec.structs import replace

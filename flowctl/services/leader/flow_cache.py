@@ -3,8 +3,6 @@
 They are read again only when the revision of the desired state has changed.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """What a feature gives the leading scheduler to run."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from datetime import datetime
 from typing import NamedTuple

@@ -5,8 +5,6 @@ changes the record of that worker. Until then the queues stay empty, unless an o
 interferes. So they are checked in turns, and a host may have thousands of them at little cost.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Snapshot of the fleet and of all queue depths, shared by the tasks that run at the same time."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 

@@ -7,8 +7,6 @@ process, which appends a `CallFinding` for each call to a file. If the applied c
 the recorded results stand for it, and `against_records` has the reason.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, nullcontext

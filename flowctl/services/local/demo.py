@@ -3,8 +3,6 @@
 The app is a project in the temporary home. As under `flowctl dev`, each saved change is applied.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import os

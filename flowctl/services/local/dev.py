@@ -1,7 +1,5 @@
 """`flowctl dev`: a private instance that follows the files of a project."""
 
-from __future__ import annotations
-
 import os
 import re
 import threading

@@ -1,7 +1,5 @@
 """Serves the webhooks of `flowctl dev` on this machine, by a process of `flowctl serve`."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

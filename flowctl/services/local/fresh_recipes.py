@@ -3,8 +3,6 @@
 The modules of an `App` cannot be imported twice.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 A test and its flow then share modules.
 """
 
-from __future__ import annotations
-
 import sys
 from importlib.util import find_spec
 from pathlib import Path

@@ -8,8 +8,6 @@ One file serves both directions: this module writes the `LocalRunRequest` into i
 replaces that with its `Ending`.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

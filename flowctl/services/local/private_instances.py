@@ -4,8 +4,6 @@ The database and the broker of such a cluster are in a separate folder, its `FLO
 cache is shared with the user's cluster.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Finds the file and line of a failure or a task in a local project, for `flowctl dev`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The project in a directory: finds its `App`, and writes the first one (`flowctl init`)."""
 
-from __future__ import annotations
-
 import json
 import keyword
 import re

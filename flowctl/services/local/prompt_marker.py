@@ -3,8 +3,6 @@
 The process keeps a file beside its request for as long as it waits.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

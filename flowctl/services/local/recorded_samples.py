@@ -3,8 +3,6 @@
 They are written, with their large values, to where a private run reads them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime
@@ -122,7 +120,7 @@ class SampleWriter:
             self._take(call.network, [given], "input")
         except TooLarge as error:
             return error.message
-        except (NotFound, Misconfigured):
+        except NotFound, Misconfigured:
             return "the large input is no longer stored, or cannot be read on this machine"
         return self._with_outcome(call, given, result)
 

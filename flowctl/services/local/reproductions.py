@@ -3,8 +3,6 @@
 All that comes from records enters the source through `repr`, so it remains text.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """`flowctl run`: runs a recipe in a private instance to its end, and collects the results."""
 
-from __future__ import annotations
-
 import io
 import os
 from collections import Counter

@@ -3,8 +3,6 @@
 A job waits for all of them and reports them together, since its temporary instance ends with it.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from datetime import timedelta
 

@@ -6,8 +6,6 @@ The functions run as with `flowctl run --local`. Queues and records of the clust
 find inputs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from threading import Event

@@ -4,8 +4,6 @@ After a burst of lines the logs are read from their end, and the number of dropp
 reported.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Sequence

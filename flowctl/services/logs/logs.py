@@ -4,8 +4,6 @@ Daemons write one line of JSON for each record. Other lines (a crash, a stray pr
 the previous record, so that tracebacks stay together.
 """
 
-from __future__ import annotations
-
 import heapq
 import json
 import os

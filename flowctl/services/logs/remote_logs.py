@@ -4,8 +4,6 @@ The request expires half a minute after the client stops renewing it. An agent t
 directory with the client sends nothing.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Iterator, Mapping, Sequence

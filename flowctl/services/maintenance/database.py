@@ -1,7 +1,5 @@
 """Creates, migrates, checks, dumps, loads and drops the state database."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any

@@ -5,8 +5,6 @@ the removal, `collect` writes a temporary retention time of the kind `KIND REQUE
 administrators can do. The agent reads that permission with `permitted_age`.
 """
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """What a backup does not contain: the passwords of accounts, and the keys of secrets."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 

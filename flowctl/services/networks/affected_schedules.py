@@ -1,7 +1,5 @@
 """Warns of a change that strands run-time schedules, or after which their arguments do not fit."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from flowctl.base.text.formatting import one_line, plural, printable

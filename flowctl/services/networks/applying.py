@@ -4,8 +4,6 @@ Recipes go through `plan` and `carry_out`. Drafts and edited texts are merged wi
 changes by their editors, and then go through the same `with_warnings` and `apply`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from graphlib import CycleError, TopologicalSorter

@@ -4,8 +4,6 @@ The canary gets a share of the new runs, and the stable version gets the other r
 (`model/cluster/rollouts.py`). `rollout_ends.py` has the verdicts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 

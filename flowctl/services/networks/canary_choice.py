@@ -1,7 +1,5 @@
 """Chooses whether a plan gets a canary, and its share: by options, recipe and earlier versions."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """What the hosts have no room for after some plans, by the planner of the scheduler."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence, Set
 from functools import reduce
@@ -27,7 +25,7 @@ def review(control: Control, plans: Sequence[Plan]) -> list[Plan]:
     """Return plans that are applied together, with notices on slots, memory and GPUs."""
     try:
         present = control.store.fleet.snapshot()
-    except (Denied, StateDenied):
+    except Denied, StateDenied:
         return list(plans)
 
     # Other messages report that no agent runs.

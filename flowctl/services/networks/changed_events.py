@@ -1,7 +1,5 @@
 """What a plan reports about the events of an app, their open waits, and the kept events."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

@@ -5,8 +5,6 @@ guards, the values at approvals, and queued messages. The present parameters are
 have reported, so only a plan that changes some reads any run.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

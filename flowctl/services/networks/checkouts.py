@@ -4,8 +4,6 @@ It runs on the machine that has the files. Where git cannot, the variables of a 
 commit.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

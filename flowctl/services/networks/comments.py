@@ -3,8 +3,6 @@
 The comments are stored with the network, but make no version.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from flowctl.model.addresses import has_network, processor_of

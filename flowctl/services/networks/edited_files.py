@@ -5,8 +5,6 @@ Agents report both.
 The folder of a `path` source is on the hosts of the agents, and can differ between them.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import suppress

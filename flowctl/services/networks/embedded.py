@@ -5,8 +5,6 @@ The processor `user` stands for the copied processors of the used network
 the call is the first result that leaves the used network, at one of the `exits` of that socket.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import structs
@@ -39,7 +37,7 @@ def entry(control: Control, network: str, name: str) -> Socket | None:
     """
     try:
         user = control.store.flows.processor(processor_of(SocketName(name)), network)
-    except (NotFound, InvalidInput):
+    except NotFound, InvalidInput:
         return None
     return _entry(control, user, name) if user.spec.network else None
 
@@ -71,7 +69,7 @@ def find_entry_socket(control: Control, call: Call) -> EntrySocket | None:
         if flows.processor(processor_of(name), network).spec.original is None:
             return None
         socket = flows.socket(name, network)
-    except (NotFound, InvalidInput):  # a canvas, or a deleted socket
+    except NotFound, InvalidInput:  # a canvas, or a deleted socket
         return None
 
     exits = embedding.exits(_with_copies(control, network), name)

@@ -3,8 +3,6 @@
 They are checked before they are applied, and completed for private runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager, suppress
 from pathlib import Path

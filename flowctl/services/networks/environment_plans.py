@@ -1,7 +1,5 @@
 """Plans for copies in environments: their names, and the checks that keep environments apart."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """Remove an environment: all its copies, with everything that `undo` would need."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 

@@ -5,8 +5,6 @@ value with that of another run, the result comes from a call in that other run. 
 those calls in the records, also over several such steps.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Sequence
 from contextlib import suppress

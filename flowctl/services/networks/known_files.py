@@ -1,7 +1,5 @@
 """Finds the earlier versions of a network that had the code, or all files, of a recipe."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ An edit is a function that returns the changed network. The result is validated,
 like a recipe.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TypeVar
 

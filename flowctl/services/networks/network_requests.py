@@ -1,7 +1,5 @@
 """Start, stop, pause, resume and restart all processors of a network, as one change."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from msgspec.structs import replace

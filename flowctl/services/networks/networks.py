@@ -1,7 +1,5 @@
 """Find, read and delete networks."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flowctl.base.text.formatting import plural

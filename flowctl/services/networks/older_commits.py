@@ -1,7 +1,5 @@
 """Decides whether a commit that is older than the live one is a rollback or a late pipeline."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace

@@ -4,8 +4,6 @@ It is the concurrency that autoscaling has set, and the pause of a schedule. All
 stored apart from the recipe, such as the pause of a socket.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from typing import Any
 

@@ -3,8 +3,6 @@
 `model/networks/embedding.py` makes these copies of processors and plugs.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from flowctl.errors import Refused

@@ -3,8 +3,6 @@
 Each is an edit of its recipe, and returns a report.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """What a sender can know about the parameters of a function whose code it has not imported."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 

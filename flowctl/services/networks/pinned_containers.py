@@ -3,8 +3,6 @@
 The scheduler does not check whether that agent can run containers.
 """
 
-from __future__ import annotations
-
 from flowctl.errors import Refused
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.planning.shortage import why_forbidden

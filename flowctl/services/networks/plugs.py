@@ -1,7 +1,5 @@
 """Plugs: find, list."""
 
-from __future__ import annotations
-
 from flowctl.model.addresses import resolve_reference
 from flowctl.model.networks.flow import Plug, Socket
 from flowctl.services.control import Control

@@ -3,8 +3,6 @@
 They are files, an `App`, decorated classes, or a Celery or Django application.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import traceback

@@ -1,7 +1,5 @@
 """Write the edits of a draft into recipe files, whose comments and layout are kept."""
 
-from __future__ import annotations
-
 import difflib
 import io
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads recipes from files, texts and values, and converts them back. No cluster is needed."""
 
-from __future__ import annotations
-
 import json
 import os
 import re
@@ -292,7 +290,7 @@ def source_text(path: str) -> str | None:
     try:
         file = Path(path)
         return texts.read(file) if file.stat().st_size < MAX_FILE_SIZE else None
-    except (OSError, NotText):
+    except OSError, NotText:
         return None
 
 

@@ -5,8 +5,6 @@ change increases. `apply` stores the changes only if the revision is still the s
 through `applying.py`, which adds warnings and waiting.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from types import MappingProxyType

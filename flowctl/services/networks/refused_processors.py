@@ -1,7 +1,5 @@
 """Warns of processors that the hosts refuse because of their user."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from flowctl.model.networks.flow import NetworkSpec

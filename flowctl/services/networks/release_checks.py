@@ -4,8 +4,6 @@ Each check adds warnings or refusals to a plan, and raises nothing. `apply` then
 refusal, and `plan` prints them all beside the changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from msgspec import Struct

@@ -4,8 +4,6 @@
 in the transaction that the live one is still the same, and `check_not_replaced` ends a wait.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from msgspec.structs import replace

@@ -6,8 +6,6 @@ A new name is recorded with its change. If this process is killed afterwards, th
 moves the messages, and also those that are sent to the old queues later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping, Sequence
 from datetime import datetime, timedelta
 

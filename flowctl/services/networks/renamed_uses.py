@@ -3,8 +3,6 @@
 Call these functions in a transaction of the change log, which records the new name itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from msgspec import structs

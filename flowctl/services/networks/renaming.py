@@ -4,8 +4,6 @@ Calls that were recorded before keep the old name, and are listed under both. On
 change log is written, whose undo renames the object back.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from datetime import datetime

@@ -3,8 +3,6 @@
 The scheduler passes its `term`, so that a former leader cannot decide.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from flowctl.base.text.formatting import first_of

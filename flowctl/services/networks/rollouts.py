@@ -3,8 +3,6 @@
 A wait raises `Undecided` if the time limit of the rollout passes without a verdict.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from flowctl.base.text.formatting import first_of

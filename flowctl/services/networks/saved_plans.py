@@ -1,7 +1,5 @@
 """Writes plans to a file, and makes them again when that file is applied."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 import msgspec

@@ -1,7 +1,5 @@
 """Find and list sockets and their tasks, and replace the code of tasks."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from operator import attrgetter
 from typing import TYPE_CHECKING

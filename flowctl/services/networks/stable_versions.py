@@ -4,8 +4,6 @@ A version is stable if it got all runs. That is not so for a canary before its p
 what operators have changed in the meantime, since those versions contain the canary's code.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from itertools import pairwise
 

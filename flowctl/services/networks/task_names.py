@@ -3,8 +3,6 @@
 `sockets.find` reads such names, and `short_names` chooses them for display.
 """
 
-from __future__ import annotations
-
 from flowctl.model.addresses import (
     Address,
 )

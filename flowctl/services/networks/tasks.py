@@ -1,7 +1,5 @@
 """Functions of sockets: lists them, returns their code, and overrides it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from flowctl.base.system import ssh_calls

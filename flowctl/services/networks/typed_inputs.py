@@ -1,7 +1,5 @@
 """Inputs that users type as JSON: the whole input of a call, or its arguments."""
 
-from __future__ import annotations
-
 import json
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Plans, checks and applies recipes in one go, for a program that cannot confirm a plan."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 
 from flowctl.base.clock import within

@@ -6,8 +6,6 @@ undone together. An undo is itself an entry; the two entries name each other in 
 `undone_by`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime
 from itertools import chain, islice

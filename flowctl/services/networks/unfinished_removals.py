@@ -4,8 +4,6 @@ That command still waits for their calls, or was interrupted. It marks each dele
 which it erases last.
 """
 
-from __future__ import annotations
-
 from flowctl.base.text.environments import environment_in_name
 from flowctl.errors import Denied
 from flowctl.model.cluster.journal import Entry

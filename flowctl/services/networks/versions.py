@@ -5,8 +5,6 @@ state of what was changed. The recipe of a version is the present one, with the 
 everything that was changed later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from datetime import datetime
 from itertools import islice

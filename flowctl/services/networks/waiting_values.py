@@ -4,8 +4,6 @@ A result that waits in a list is only a part of the next input: with the `indexe
 result becomes `input[0][2]`. A large value is assumed to fit, as is any doubtful one.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
@@ -111,7 +109,7 @@ def message_misfit(message: Message, parameters: Sequence[Argument]) -> str:
         arguments = _arguments_in(message, parameters)
     except Mismatch as error:
         return str(error)
-    except (ValueError, RecursionError):  # it fails with the present parameters, too
+    except ValueError, RecursionError:  # it fails with the present parameters, too
         return ""
     if arguments is None:
         return ""
@@ -153,7 +151,7 @@ def value_misfit(body: bytes, parameter: Argument, indexes: Indexes = ()) -> str
     try:
         contract = contract_of(_schema_at(parameter.schema, indexes))
         violations = contract.violations(json.loads(without_marks(body)), parameter.name)
-    except (ValueError, RecursionError):  # such as a pattern that only Python can read
+    except ValueError, RecursionError:  # such as a pattern that only Python can read
         return ""
     return str(violations[0]).removeprefix("/") if violations else ""
 
@@ -174,7 +172,7 @@ def _by_name(text: str) -> dict[str, msgspec.Raw] | None:
     """Return the JSON of each argument; None if they are one large value."""
     try:
         values = _ARGUMENTS.decode(text.encode() or b"{}")
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return None
     return None if any(name.startswith("$") for name in values) else values
 

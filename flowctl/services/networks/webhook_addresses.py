@@ -1,7 +1,5 @@
 """Show and replace the addresses of webhooks."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 

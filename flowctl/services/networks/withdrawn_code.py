@@ -4,8 +4,6 @@ A job that runs twice is no such request, but `--canary` is, and so is a commit 
 files back after another release.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec.structs import replace

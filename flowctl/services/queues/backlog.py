@@ -9,8 +9,6 @@ a storage. Calls end when their messages are deleted, and are reopened when thes
 `ids` None means all messages. Except in `peek`, `limit` 0 means no limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 

@@ -8,8 +8,6 @@ A call has the tags that it was sent with. For each further name, it has the tag
 sent it, or else the only value in its run.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Finds the policies of RabbitMQ that limit the queues of flowctl, or drop their messages."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from urllib.parse import urlsplit
 
@@ -76,6 +74,6 @@ def dropping(control: Control, management: str, timeout: float) -> list[str] | N
 
     try:
         all_limits = limits(control, management, timeout)
-    except (FlowError, DecodeError):
+    except FlowError, DecodeError:
         return None
     return [limit.sentence for limit in all_limits if limit.loses_messages]

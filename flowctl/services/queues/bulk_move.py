@@ -3,8 +3,6 @@
 The progress is reported after each batch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from flowctl.model.addresses import QueueName

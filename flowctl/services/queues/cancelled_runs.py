@@ -3,8 +3,6 @@
 Workers would drop those of cancelled calls and runs. A replay has done the work of others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain

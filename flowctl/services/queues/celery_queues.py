@@ -1,7 +1,5 @@
 """One of Celery's queues, which is some sockets of a processor, each with its own queue."""
 
-from __future__ import annotations
-
 from flowctl.model.calls.messages import Message
 from flowctl.model.cuts import Bounded, Cut
 from flowctl.model.networks.flow import Processor, Socket

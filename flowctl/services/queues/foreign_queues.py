@@ -1,7 +1,5 @@
 """Keeps networks from taking the names of queues that other applications have in RabbitMQ."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from flowctl.base.clock import within

@@ -1,7 +1,5 @@
 """Waiting messages as screens show them: with stand-ins for hidden inputs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flowctl.model.addresses import QueueName, network_of, parked_queue, trashed_queue

@@ -1,7 +1,5 @@
 """The queues from which dead letters came; a letter has the name of its time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 

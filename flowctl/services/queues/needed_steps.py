@@ -1,7 +1,5 @@
 """Finds the open runs whose compositions or canvases still need a socket that a change removes."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence, Set
 from contextlib import suppress

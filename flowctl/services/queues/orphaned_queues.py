@@ -8,8 +8,6 @@ events expire; `remember` records a queue again that still holds messages then.
 A message whose plug was removed on its way goes to the queue `parked` of its network.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from datetime import datetime
 

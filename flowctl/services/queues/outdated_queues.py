@@ -3,8 +3,6 @@
 The scheduler records them as events.
 """
 
-from __future__ import annotations
-
 from flowctl.model.addresses import QueueName, address_of
 from flowctl.services.control import Control
 

@@ -4,8 +4,6 @@ The queues of a network are derived from its sockets and plugs; `specs_of` defin
 declared, for all interfaces, workers and the scheduler.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial

@@ -4,8 +4,6 @@ Only `backlog.py` uses them. A message leaves the database through the outbox, s
 sends the message if this process dies before the broker has confirmed it.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
 

@@ -5,8 +5,6 @@ The database has the timers, the held calls and the outbox.
 These reads use indexes and need no broker, so they suit callers that poll.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from datetime import datetime

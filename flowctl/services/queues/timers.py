@@ -5,8 +5,6 @@ and retries go on while no scheduler leads. A due message moves from its timer t
 So if a process dies while it publishes, the scheduler sends the message from there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from math import inf
 

@@ -7,8 +7,6 @@ one is restored, so an interrupted operation can be completed. A message is conf
 before it is removed from the source: after an interruption it may be in both, but is never lost.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 

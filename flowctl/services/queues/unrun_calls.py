@@ -11,8 +11,6 @@ then: the reply, and the messages for error plugs, gathers and joins. A `Destina
 needs to know about the socket, which may no longer exist.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime

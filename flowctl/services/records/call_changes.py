@@ -1,7 +1,5 @@
 """Locks and history for changes of recorded calls, which belong to their processors."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from flowctl.base.text.formatting import plural

@@ -6,8 +6,6 @@ do its descendants. `planning/tagged_calls.py` has the rules, and `planning/pass
 for the later steps of a pipeline.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence, Set
 

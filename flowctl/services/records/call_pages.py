@@ -5,8 +5,6 @@ Each page starts after the last row of the previous one.
 No row is repeated or skipped while calls arrive, and only one page is kept in memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta

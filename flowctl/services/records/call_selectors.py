@@ -1,7 +1,5 @@
 """Turns the selectors that users write, tags and versions, into filters of calls."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from itertools import islice
 from typing import TYPE_CHECKING

@@ -4,8 +4,6 @@ Usually these are the tags of the run. If a tag has several values there, as in 
 a call gets its own value or that of the nearest call before it, and never that of another part.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 

@@ -6,8 +6,6 @@ A scope of its own cannot be derived from a tree, because the tree may depend on
 send.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Reads the events in which workers report their commits."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from flowctl.model.calls.call_events import BATCH, Mark

@@ -1,7 +1,5 @@
 """Recorded events."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 from functools import partial

@@ -1,7 +1,5 @@
 """How fast the database grows; the scheduler samples its size after each run of retention."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 No index covers inputs, so the search reads the newest calls until it reaches one of its limits.
 """
 
-from __future__ import annotations
-
 import json
 from datetime import datetime
 

@@ -6,8 +6,6 @@ again needs another ID. `keys.present` leads from the first ID to the latest
 (`state/calls/reused_keys.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ Workers report what no sender can see: in an outage of the database, and for acc
 payloads. If the message reaches no worker either, the sender is warned that nothing was compared.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ The retention time of each kind is set by a user (`flowctl gc --keep`), else by 
 leading scheduler, else it is the default. It is stored in the state database.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta
 from itertools import takewhile
@@ -251,7 +249,7 @@ def _with_dead_letters(
     dead = {dead_queue(queue_of(*socket_key)): socket_key for socket_key in sockets}
     try:
         depths = backlog.due_depths(control, dead)
-    except (BrokerUnavailable, Denied):
+    except BrokerUnavailable, Denied:
         return sockets
     return {dead[queue] for queue, depth in depths.items() if depth.total}
 

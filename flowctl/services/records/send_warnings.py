@@ -3,8 +3,6 @@
 They go to the `warnings` of Python, unless an interface shows them itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar

@@ -1,7 +1,5 @@
 """Reads which separate runs the calls of a run have started, and their statuses."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import islice
 

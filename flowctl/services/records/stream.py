@@ -5,8 +5,6 @@ One stored event can unpack into several documents, such as one for each call of
 event.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 

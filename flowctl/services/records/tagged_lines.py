@@ -1,7 +1,5 @@
 """Adds to log lines the tags that their calls belong to (`call_tags.py`)."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 

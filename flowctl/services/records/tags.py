@@ -4,8 +4,6 @@ Tags are either given with a send, or taken from the input by the paths in the s
 selector such as `order=4711` matches tags; `4711` alone also matches an idempotency key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import timedelta

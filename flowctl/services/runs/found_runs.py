@@ -5,8 +5,6 @@ has one location with the status `DONE`. The state of the run decides whether th
 records of its unfinished calls add the details.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import cache, partial

@@ -4,8 +4,6 @@
 cancelled without other work, they continue, and the caller warns of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence, Set
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """What the queues held when they were first asked, so that many runs cost one request each."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from flowctl.base.clock import within

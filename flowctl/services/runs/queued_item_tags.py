@@ -4,8 +4,6 @@ A worker takes tags from an input when it receives the call. Until then, a selec
 step, and would take a map of which one item has started for the work of that item alone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 

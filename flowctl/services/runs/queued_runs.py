@@ -7,8 +7,6 @@ The remaining runs are only counted: they are the ready messages that belong to 
 run. This count is not exact while workers receive messages.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Sequence
 from contextlib import suppress

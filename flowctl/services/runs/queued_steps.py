@@ -4,8 +4,6 @@ A call has no record until it ends or has run for a second. The canvas of a step
 and its arguments all the time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice

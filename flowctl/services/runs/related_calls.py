@@ -1,7 +1,5 @@
 """Finds calls that contain the data of tagged calls, although they do not descend from these."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 

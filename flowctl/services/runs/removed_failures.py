@@ -4,8 +4,6 @@
 again. `cancel` serves cancellations, and keeps the records.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter, defaultdict
 from collections.abc import Sequence

@@ -4,8 +4,6 @@
 up one aspect of these batches. A join by a field connects runs, so a call can be in two batches.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence, Set
 from typing import NamedTuple

@@ -5,8 +5,6 @@ Planning only reads; `replay_sending.py` carries a plan out. A selected call is 
 `bill` and both are selected, `bill` is skipped: the replay of `price` calls it again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence, Set
 from contextlib import suppress
 from itertools import chain, islice

@@ -4,8 +4,6 @@ Failed calls are retried within their runs, and the other calls are sent as new 
 new call is derived from the old ID, so a call that is sent twice runs once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 
 from msgspec import Raw

@@ -5,8 +5,6 @@ can be repeated, so a new leader begins the pass again. Passes follow each other
 intervals, until no queued message may still get the tags, and no cancelled run is left to erase.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

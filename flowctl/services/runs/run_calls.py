@@ -1,7 +1,5 @@
 """The calls of a run that need a person: the failed ones, and those that await a decision."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import chain
 

@@ -3,8 +3,6 @@
 `calls/cancellations.py` has the requests, and the wait for the workers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 

@@ -8,8 +8,6 @@ The first call of a run may have no record yet. `unstarted_runs.py` finds such a
 held, delayed or scheduled, and `queued_runs.py` if the call waits at the broker.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

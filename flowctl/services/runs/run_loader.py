@@ -8,8 +8,6 @@ Records that have finished are kept between reads. What costs time in proportion
 run is also kept, for a time in that proportion.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The result of a whole run: that of one of its tasks, once all its calls have ended."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress

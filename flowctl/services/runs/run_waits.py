@@ -1,7 +1,5 @@
 """Names what the open calls of runs wait for, from the states of the runs and of their tasks."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from functools import cache, partial

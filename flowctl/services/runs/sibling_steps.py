@@ -4,8 +4,6 @@ A cancelled step is a final failure. It closes the other branches of its composi
 that omits, keeps or catches a failure (`state/calls/canvas_closing.py`).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence, Set
 

@@ -4,8 +4,6 @@ A program then does at once what it can, in order to return a result. `request_p
 part of the scheduler.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 

@@ -6,8 +6,6 @@ must choose between the whole run and only the tagged calls. `planning/tagged_ca
 rules.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Container, Iterable, Mapping, Sequence
 from contextlib import suppress

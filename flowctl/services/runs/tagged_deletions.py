@@ -6,8 +6,6 @@ descendants and later steps. A shared run keeps the tags of the selector, becaus
 may still contain the data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """Reads what a screen shows of one run, and no more (`model/calls/run_nodes.py`)."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator, Sequence

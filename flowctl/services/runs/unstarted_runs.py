@@ -1,7 +1,5 @@
 """The state of runs whose first call has no record, for many at once."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime

@@ -1,7 +1,5 @@
 """What a cluster offers to an application that is applied from this machine without a recipe."""
 
-from __future__ import annotations
-
 import os
 import socket
 from dataclasses import dataclass

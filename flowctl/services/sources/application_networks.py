@@ -3,8 +3,6 @@
 It is the one that its senders use.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple

@@ -8,8 +8,6 @@ import in the project's directory (`HomeImport`) is compared with an import in a
 `keys` are recipe keys that the application's processors get.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """What the plan of a Celery application says and keeps, beyond the result of its import. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from typing import Any

@@ -4,8 +4,6 @@ Inline code is part of a version, and the cluster stores uploaded projects. Of o
 version has only the location.
 """
 
-from __future__ import annotations
-
 import difflib
 import io
 from collections import defaultdict

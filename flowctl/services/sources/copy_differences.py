@@ -1,7 +1,5 @@
 """What an application would lack or lose in an uploaded copy of its directory."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping

@@ -8,8 +8,6 @@ A CI job gets a secret that it may not read as an empty variable. So the fingerp
 variables that had a value from the shell, and an empty variable does not replace such a value.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

@@ -1,7 +1,5 @@
 """Read Python modules from git repositories, as the user of this program."""
 
-from __future__ import annotations
-
 import os
 import posixpath
 import re
@@ -270,5 +268,5 @@ def _show(folder: str, ref: str, file: str) -> str | None:
     try:
         process = subprocess.run(command, capture_output=True, timeout=_TIMEOUT, check=False)
         return texts.decode(process.stdout, file) if process.returncode == 0 else None
-    except (OSError, subprocess.SubprocessError, NotText):
+    except OSError, subprocess.SubprocessError, NotText:
         return None

@@ -1,7 +1,5 @@
 """The commits of a git source, with their tags and their code."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from copy import copy
 from datetime import UTC, datetime

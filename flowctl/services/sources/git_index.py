@@ -4,8 +4,6 @@ Windows has no executable files, and git writes links there as text and lines wi
 and macOS, names that differ only in case are one file.
 """
 
-from __future__ import annotations
-
 import os
 import posixpath
 import re

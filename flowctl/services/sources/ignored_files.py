@@ -3,8 +3,6 @@
 In a repository git decides, and elsewhere the patterns of .gitignore do.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess
@@ -119,7 +117,7 @@ def list_files(folder: Path, *options: str) -> list[str] | None:
             timeout=_TIMEOUT,
             check=True,
         ).stdout
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return None
     return [entry for entry in os.fsdecode(output).split("\0") if entry]
 

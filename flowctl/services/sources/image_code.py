@@ -1,7 +1,5 @@
 """Read Python modules that are installed in container images."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -4,8 +4,6 @@ Workers run a copy of the project that has only the uploaded files, so such an i
 The import of an application does not show the modules that a task imports only when it runs.
 """
 
-from __future__ import annotations
-
 import ast
 import os
 from collections.abc import Collection, Iterator, Mapping

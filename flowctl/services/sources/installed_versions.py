@@ -3,8 +3,6 @@
 `installed` are the versions in that environment, by the name of the package.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from importlib.metadata import distributions

@@ -3,8 +3,6 @@
 That makes a version of the network.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import TypeVar

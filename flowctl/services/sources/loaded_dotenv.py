@@ -4,8 +4,6 @@ After an upload, tasks get the variables of such a file through `env_file`, but 
 `trial_imports.py` tests whether that is enough.
 """
 
-from __future__ import annotations
-
 import os
 from contextlib import suppress
 from typing import NamedTuple

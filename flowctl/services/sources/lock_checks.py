@@ -4,8 +4,6 @@ The tool runs in the folder of the project, but uses no network, changes no file
 If it is missing or cannot answer, there is no warning: the user could not resolve one.
 """
 
-from __future__ import annotations
-
 import glob
 import os
 import platform

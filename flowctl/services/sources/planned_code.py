@@ -5,8 +5,6 @@ A plan pins each source: a branch or tag becomes a commit, and a project gets a 
 workers run the same code whenever they start.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

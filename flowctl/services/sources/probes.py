@@ -3,8 +3,6 @@
 That need not be the Python of flowctl.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

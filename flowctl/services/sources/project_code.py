@@ -4,8 +4,6 @@ A plan pins the source of a processor to a snapshot (`model/networks/snapshots.p
 hosts run the same files. Equal files give the same snapshot.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import posixpath

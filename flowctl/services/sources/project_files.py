@@ -1,7 +1,5 @@
 """Read the files of a project directory that are uploaded: those that git would not ignore."""
 
-from __future__ import annotations
-
 import os
 import re
 import stat

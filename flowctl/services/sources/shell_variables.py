@@ -3,8 +3,6 @@
 The workers of Celery inherit them all.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Imports an application again in a temporary copy, as a host would, and compares its settings."""
 
-from __future__ import annotations
-
 import os
 import re
 import tempfile

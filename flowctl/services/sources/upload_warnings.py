@@ -4,8 +4,6 @@ The trial import shows a failure and changed settings. The files that the first 
 are compared too: their content may be in no setting, and they name what to upload.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

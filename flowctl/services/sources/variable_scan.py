@@ -4,8 +4,6 @@ An import shows only what modules read while they load. Tasks look up variables 
 they run, and `BaseSettings` of pydantic copies all variables instead of looking up its fields.
 """
 
-from __future__ import annotations
-
 import ast
 import posixpath
 import re
@@ -58,7 +56,7 @@ def _reading_lines(content: bytes, names: Collection[str]) -> set[int]:
 
     try:
         tree = ast.parse(content)
-    except (SyntaxError, ValueError, RecursionError):
+    except SyntaxError, ValueError, RecursionError:
         return set()
 
     aliases = {

@@ -3,8 +3,6 @@
 The workspace has the lock file and the other members.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Clients of S3, with stored credentials or with those that the tools of AWS find on this host."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager

@@ -1,7 +1,5 @@
 """S3-compatible buckets as stores of values; only this module and `bucket_clients` use boto3."""
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os

@@ -7,8 +7,6 @@ then expires. If this host cannot change its store, as a scheduler without the k
 workers delete its content.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Chooses the store of large values for the whole cluster."""
 
-from __future__ import annotations
-
 import tempfile
 from pathlib import Path
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Keeps the unset fields of pydantic models unset when a user edits the input of a call. Pure."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 
@@ -20,7 +18,7 @@ def with_marks(before: bytes, edited: bytes) -> bytes:
     try:
         value = _marked(json.loads(before), unmarked(json_values.parse(edited.decode())))
         return json_values.dump(value).encode()
-    except (ValueError, RecursionError):  # the check of the input reports it
+    except ValueError, RecursionError:  # the check of the input reports it
         return edited
 
 

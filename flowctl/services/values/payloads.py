@@ -4,8 +4,6 @@ A store has the content of such a value, and the message has only a reference to
 (`portable/formats/references.py`).
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import logging

@@ -5,8 +5,6 @@ to let a function read a value that the sender may not read. A sender could also
 the content that a reference notes for tags, joins and limits.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Sequence

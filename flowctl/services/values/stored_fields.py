@@ -5,8 +5,6 @@ message has only a reference (`portable/formats/references.py`); the field is th
 store, and noted in that reference.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import lru_cache

@@ -7,8 +7,6 @@ A `url` names a store: a path, `s3://...`, `DATABASE`, or `HOME` for the directo
 back end. `DEFAULT` stands for one of the last two.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Moves files into and out of the store, and keeps the values of a process from being collected."""
 
-from __future__ import annotations
-
 import errno
 import logging
 import threading

@@ -1,7 +1,5 @@
 """Why messages are not consumed: the reason of each queue, for listings and checks."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 

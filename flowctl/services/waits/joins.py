@@ -8,8 +8,6 @@ A join by a field has two keys: the database has a digest of the field (`field_k
 `JoinRow` shows the field itself, unless the account may not read payloads.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
 from functools import partial

@@ -4,8 +4,6 @@ A `Wait` sums up what waits at one socket for one reason, such as a limit, a deb
 decision. `Wait.groups` counts the joins or partitions in which these calls wait.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress

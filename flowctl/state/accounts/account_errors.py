@@ -5,8 +5,6 @@ The error names only a table. So the refused statement is compared with the righ
 is not limited to networks.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

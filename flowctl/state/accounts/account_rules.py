@@ -12,8 +12,6 @@ caller lacks the right that `Rights.reads` names. Its condition narrows that of 
     NETWORKS IS NULL OR (row is in the networks) AND (SOCKETS IS NULL OR row is the caller's)
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from flowctl.state.db.account_conditions import (

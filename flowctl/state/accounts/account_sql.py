@@ -12,8 +12,6 @@ version, so any change, even of white space, makes the next migration install ev
 the comment before the first empty line of a file does not count.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from hashlib import sha256

@@ -5,8 +5,6 @@ condition that daemons and the owner fail without a query, so they cost nothing 
 recorded. Their functions are in `sql/`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Accounts: login roles of the database server, which enforces their rights."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cached_property, partial
 from typing import TypeVar

@@ -1,7 +1,5 @@
 """Tokens of the HTTP API."""
 
-from __future__ import annotations
-
 from msgspec import structs
 
 from flowctl.errors import Conflict, NotFound

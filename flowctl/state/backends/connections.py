@@ -5,8 +5,6 @@ took the last ones, no command could stop them. So a worker closes a new connect
 enough remain for daemons and commands.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from contextlib import ExitStack, closing

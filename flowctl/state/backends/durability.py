@@ -1,7 +1,5 @@
 """The settings of Postgres with which a crash or a failover loses commits, and damaged pages."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from flowctl.state.db.database import Repository, reading

@@ -8,8 +8,6 @@ Each connection has a number, under which its lender listens (`worker_channel.py
 rows come in a tuple. `shared_postgres.py` decides who lends and who borrows.
 """
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections import deque

@@ -4,8 +4,6 @@ No session state is used: limits are set in each transaction, no statement is pr
 outlives its transaction.
 """
 
-from __future__ import annotations
-
 import random
 import re
 import socket

@@ -3,8 +3,6 @@
 Only the lag in `replicas` needs a right, `pg_read_all_stats`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Any

@@ -9,8 +9,6 @@ Connections have numbers from 0 (`lending.py`), and calm workers return to lower
 work* is one transaction or read (`db/database.py`), and stays on one connection.
 """
 
-from __future__ import annotations
-
 import os
 import random
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Finds the hosts that do not answer a connection at all; libpq would wait for each in turn."""
 
-from __future__ import annotations
-
 import errno
 import selectors
 import socket

@@ -6,8 +6,6 @@ Two paths beside the file serve the processes of this host. At `.turns`, writers
 (`Gate`). In `.bells`, each listener has a pipe, on which it is notified of changes.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import sqlite3

@@ -4,8 +4,6 @@ libpq waits as long as the connection exists, and the server's own limits do not
 not run. So a thread closes the socket after the timeout.
 """
 
-from __future__ import annotations
-
 import socket
 import threading
 from contextlib import suppress

@@ -4,8 +4,6 @@ User code may run as the same user, and must not get at the database this way. S
 that they know the URL of the database before they exchange anything else.
 """
 
-from __future__ import annotations
-
 import copyreg
 import fcntl
 import hashlib

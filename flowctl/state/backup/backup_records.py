@@ -1,7 +1,5 @@
 """The records of backups, one for each kind."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import structs

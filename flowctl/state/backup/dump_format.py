@@ -7,8 +7,6 @@ In a backup, the table `outbox` also contains the messages that were in queues. 
 needs no broker: the scheduler sends them, as it does after a crash.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import datetime
 from typing import TypeVar

@@ -6,8 +6,6 @@ A backup is a dump with the messages of all queues, as rows of the outbox (`dump
 `requests/sent_messages.py` keeps those that are sent while it is made, in the table `SENT`.
 """
 
-from __future__ import annotations
-
 from base64 import b64decode
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

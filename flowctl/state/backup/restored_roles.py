@@ -3,8 +3,6 @@
 Only superusers can see whether a role has a password, so the change log records it.
 """
 
-from __future__ import annotations
-
 from flowctl.model.cluster.journal import Entry
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import select

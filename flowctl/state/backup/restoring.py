@@ -6,8 +6,6 @@ A row of `call_owner` with an empty `queue` is only the lease of a worker. With 
 claim (`calls/call_owners.py`).
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Writes the changes of runs and schedules that functions have requested, in their commit."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from flowctl.model.calls.commits import Finished, ScheduleToSave

@@ -10,8 +10,6 @@ A call passes `arrive` twice: first it is held, and after its release it returns
 Events and the waits for them are held and released in the same way; `event_matching.py` decides.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from datetime import datetime, timedelta
 from typing import NamedTuple

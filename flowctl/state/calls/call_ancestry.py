@@ -3,8 +3,6 @@
 The repeat of a call sends the later calls again, except those with a key: the key drops the send.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from functools import cached_property
 from typing import Any, NamedTuple

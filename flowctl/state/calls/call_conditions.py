@@ -5,8 +5,6 @@ Listings of failures omit the calls that only repeat the failure of a step of th
 `call_id`.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from peewee import SQL, Case, fn

@@ -5,8 +5,6 @@ work of a transaction depends neither on the size of the table nor on the number
 kept.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Sequence
 from datetime import datetime, timedelta
 from itertools import starmap

@@ -9,8 +9,6 @@ An empty `queue` means that a row is only a lease. An empty `worker` means that 
 the claim up, so that the scheduler sends the message again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from typing import Any

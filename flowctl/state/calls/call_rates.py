@@ -1,7 +1,5 @@
 """Queries for the throughput and the latest results of sockets, for graphs and monitoring."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import datetime, timedelta
 from typing import Any

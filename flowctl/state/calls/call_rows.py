@@ -6,8 +6,6 @@ without a worker (`IS_UNRUN`), as by a purge, since that message may return. The
 listings and retention.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from operator import itemgetter
 from typing import Any

@@ -6,8 +6,6 @@ probed by random numbers: the calls are then so frequent that some of the probes
 Calls are numbered by the column `seq`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import reduce
 from hashlib import blake2b

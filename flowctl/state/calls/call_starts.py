@@ -8,8 +8,6 @@ have advanced, in the row of its first call, and the schedules of each network i
 A call that follows from these counts as started, until a user retries it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import NamedTuple

@@ -5,8 +5,6 @@ Listings, counts and the calls of runs omit the records that only brought an out
 may have no record, so only `runs.py` can tell whether a run has ended.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

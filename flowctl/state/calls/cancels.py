@@ -19,8 +19,6 @@ A cancellation is a row of the table `dropped`. Workers read the rows in the ord
 `find_cancelled` alone decides what these keys mean for a call (`dropped.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime
 from typing import Any

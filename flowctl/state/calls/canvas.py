@@ -11,8 +11,6 @@ A task that returns a call of itself as its last step forms a loop. The canvas o
 replaces the canvas of the round before, as a step of the first round.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from datetime import timedelta

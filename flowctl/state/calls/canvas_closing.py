@@ -8,8 +8,6 @@ yet: each of these steps still has an outcome, and the commit of the last one en
 Only the handlers of the guards that have started still run there, with all that they return.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from flowctl.model.calls.call_events import BY_USER

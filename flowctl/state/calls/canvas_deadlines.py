@@ -4,8 +4,6 @@ A deadline is the `due_at` of its pattern. It concerns only steps that are left 
 has failed before stays open to a retry, with which the deadline begins again.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta

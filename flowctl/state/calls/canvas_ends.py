@@ -7,8 +7,6 @@ The canvas of a recipe sends its outcome to its socket `complete` instead. So do
 whose task was removed: the message waits in the queue of that task until a user moves it.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 

@@ -5,8 +5,6 @@ it. The `exit` of the canvas receives the failure as a message; `reports_of` fin
 these messages.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from functools import cache

@@ -1,7 +1,5 @@
 """The outcome of the body of a guard, which waits in `canvas_slot` while the handler runs."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 

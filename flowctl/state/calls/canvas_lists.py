@@ -10,8 +10,6 @@ To keep that transaction short, each result has an equal share of `MOST_COPIED` 
 is stored by the commit in which it arrives, and the list has only its reference.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Ends the parts of a canvas in which all active branches have failed."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import NamedTuple
 

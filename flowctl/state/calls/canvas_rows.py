@@ -8,8 +8,6 @@ or else the whole canvas, with the path `()`. A branch whose step has failed has
 `canvas_failure`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field

@@ -8,8 +8,6 @@ by an earlier try, and `new` has those that this try wrote. A call that `track` 
 record, but its messages are stored.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial

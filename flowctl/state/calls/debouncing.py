@@ -8,8 +8,6 @@ Each call is a row with its own due time, so storing one reads nothing, and canc
 the one before it run. Times are microseconds, and `seq` is the number of a row.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from functools import cache, partial

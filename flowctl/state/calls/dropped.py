@@ -6,8 +6,6 @@ rows, by the rule of the workers (`model/calls/cancellation_keys.py`). Whoever f
 as workers and the scheduler do, applies that rule to messages.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from datetime import datetime

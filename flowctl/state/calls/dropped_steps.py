@@ -4,8 +4,6 @@ All workers must have confirmed the cancellations: then none of these steps can 
 messages stay in their queues until a worker drops them.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from datetime import datetime

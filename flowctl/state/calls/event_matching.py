@@ -14,8 +14,6 @@ ends as delivered only if exactly one wait has it as its result.
 All of this, and each timeout, happens under the lock of the held calls.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Reads whether the work of a key has ended without success, and what its restart replaces."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Counts all failed calls by socket and exception."""
 
-from __future__ import annotations
-
 from peewee import SQL, fn
 
 from flowctl.model.calls.call_queries import CallFilter

@@ -14,8 +14,6 @@ has both, it is deleted, and counts as one of the two parts in the row `KEY`. Th
 fork's join is `KEY/`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from typing import NamedTuple

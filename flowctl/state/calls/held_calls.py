@@ -10,8 +10,6 @@ the network first.
 allows another start.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Iterable, Sequence
 from typing import Any
 

@@ -10,8 +10,6 @@ not run. Both values are stored as the input of a new child of the order's call,
 When its message arrives, `Joins.arrive` finds that input by its ID, as for a repeated delivery.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from msgspec import structs

@@ -9,8 +9,6 @@ three collections of call IDs:
 - `spent` has the calls, fresh or earlier, whose values were used up or replaced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from datetime import datetime

@@ -14,8 +14,6 @@ mode `gather`, and `gathers.py` counts them in the table `gathering`: under the 
 and under the key and `/` for the join of a fork.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict, deque
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -11,8 +11,6 @@ A step that needs the place of a composition around it would wait for ever. So t
 separate, inner partition of that composition, which has one place.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from typing import NamedTuple
 

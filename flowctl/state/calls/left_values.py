@@ -4,8 +4,6 @@ They stay in the join, so that they continue in their order if the socket return
 count as the first messages of the queue of that socket, and users can move or purge them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from msgspec import structs

@@ -5,8 +5,6 @@ first call, and the call that each process has counted last. Runs in which 0.6.0
 are never long, because their counts are incomplete.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Reads the canvases that have not ended, and the steps that they still need."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Sequence

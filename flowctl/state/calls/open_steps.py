@@ -3,8 +3,6 @@
 A step has no record before a worker takes it, so only its position tells that it is queued.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Set
 from dataclasses import dataclass
 

@@ -9,8 +9,6 @@ returns to a queue is its own owner. Its `publisher` is the worker process that 
 empty.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container, Sequence
 from datetime import datetime, timedelta
 from typing import Any

@@ -5,8 +5,6 @@ their sums, so reading them costs the same for any number of lists. As in `finis
 process has separate rows.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 

@@ -18,8 +18,6 @@ start yet, such a call waits as a `retry`.
 Times in SQL are microseconds, and `seq` is the number of a row.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime

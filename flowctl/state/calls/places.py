@@ -17,8 +17,6 @@ is the number of a row. Nothing is counted in a column: the places in use are th
 one. Each query reads a few entries of an index, however many calls are held.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from datetime import timedelta

@@ -13,8 +13,6 @@ or its record deleted. So the scheduler notes in `drained_at` when all earlier m
 queue.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Counts the calls of each task that have recently failed, or that wait for a retry."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from typing import Any, NamedTuple
 

@@ -9,8 +9,6 @@ The keys of failed calls within the run are renewed too. A call with a key that 
 not run again, so the failures of the calls that it has sent stay open.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence, Set
 from typing import NamedTuple
 

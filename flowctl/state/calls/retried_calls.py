@@ -4,8 +4,6 @@ A failure is retried in one of two ways. Either its own message returns, and the
 `queued` again. Or a new call in the same run names it in `replays`, and the failed record stays.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime

@@ -4,8 +4,6 @@ The undo of a purge runs such a step, unless a part around it is closed. Its own
 ended by then, so only the records of the calls lead to these parts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from peewee import SQL

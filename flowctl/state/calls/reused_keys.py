@@ -11,8 +11,6 @@ For example, the idempotency key `order-7` gives the ID A. Call A is cancelled w
 The next send gets B, and the row is A -> B; after another cancellation it is A -> C.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence, Set
 from datetime import datetime, timedelta
 from typing import Any

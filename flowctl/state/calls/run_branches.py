@@ -4,8 +4,6 @@ Most queries return IDs, because their callers keep the records that have finish
 explains the form of the conditions.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from typing import Any, NamedTuple

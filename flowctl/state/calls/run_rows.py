@@ -11,8 +11,6 @@ process has a separate row, so that workers do not wait for each other. The row 
 it has counted last, from which `long_runs.py` reads the end of the run.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from operator import attrgetter

@@ -4,8 +4,6 @@ The result has each run with the status, and may have others; `runs.py` decides.
 the unfinished calls, held calls or timers, whichever the status needs.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
 from datetime import datetime

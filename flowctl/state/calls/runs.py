@@ -5,8 +5,6 @@ those of partial indexes. No query names a table twice: a store that is limited 
 then read all of it (`db/network_scope.py`).
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ A call counts from the send of its message, and a step from the send of its comp
 of a tag and of a `Match` may be later: when a worker has read the tag, or the end of a delay.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from datetime import datetime
 from typing import NamedTuple

@@ -10,8 +10,6 @@ ID if the sender `may_repeat`, as a Celery task does. These functions change the
 that only the remaining messages are stored and published.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, TypeVar

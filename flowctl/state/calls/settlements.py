@@ -8,8 +8,6 @@ A replay has one row, also if its call has not failed. That row settles the fail
 does again (`call_ancestry.py`).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Finds the failures that get no dead letter, by their types."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from peewee import SQL, fn

@@ -5,8 +5,6 @@ table has two kinds of rows with an empty content type, which are no values: the
 last position of a stream whose values are not recorded.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from itertools import accumulate
 

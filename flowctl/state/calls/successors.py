@@ -1,7 +1,5 @@
 """Stores the new runs of restarts and replays, in one transaction with their settlements."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flowctl.model.addresses import socket_of

@@ -4,8 +4,6 @@
 work was sent before a request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from datetime import datetime
 

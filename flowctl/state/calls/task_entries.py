@@ -8,8 +8,6 @@ sum is `SIZED` only when the size and all parts have arrived, in any order.
 `0` follows `/` in the order of characters, so the members are the IDs from `CHORD/` to `CHORD0`.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from datetime import datetime

@@ -5,8 +5,6 @@ moving to the outbox in one transaction, so any number of processes may fire tim
 once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from datetime import datetime
 from typing import Any

@@ -5,8 +5,6 @@ keep no worker from running the call, and its outcome replaces them. Only the re
 expired message is dropped (`Known.has_ended`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 

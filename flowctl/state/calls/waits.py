@@ -7,8 +7,6 @@ Conditions such as `run_id <> call_id` repeat those of partial indexes, and `rea
 planner from using an index.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from typing import Any, NamedTuple

@@ -6,8 +6,6 @@ cancellations and receives any message. So whoever cancels a call finds every wo
 start it without knowing of the cancellation.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections import defaultdict
 from collections.abc import Collection, Iterable

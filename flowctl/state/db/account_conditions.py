@@ -5,8 +5,6 @@ conditions for persons hold for all accounts except those of agents and schedule
 names of their time, so a name counts only within a period (`accounts/sql/names.sql`).
 """
 
-from __future__ import annotations
-
 NETWORKS = "((SELECT flowctl_networks())::text[])"
 """The limits of the present account for LIKE; NULL if it has none. Evaluated once per statement."""
 HOSTS = "((SELECT flowctl_hosts())::text[])"

@@ -9,8 +9,6 @@ query that the server refuses for this reason is repeated with the function, so 
 pay for it. The functions are in `accounts/sql/payloads.sql`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from typing import NamedTuple

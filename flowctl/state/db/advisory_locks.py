@@ -3,8 +3,6 @@
 SQLite has one writer, and needs no locks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from flowctl.state.db.database import Database

@@ -1,7 +1,5 @@
 """The list of all tables."""
 
-from __future__ import annotations
-
 from flowctl.state.db import canvas_tables, tables, traffic_tables, value_tables
 
 ALL: tuple[type[tables.Table], ...] = tuple(

@@ -4,8 +4,6 @@ One statement with 64 rows costs a fraction of 64 statements, and building it wi
 more than executing it. Each driver passes the rows in its fastest way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import cache
 from itertools import compress

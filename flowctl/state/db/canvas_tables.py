@@ -1,7 +1,5 @@
 """Tables of running canvases."""
 
-from __future__ import annotations
-
 from peewee import BigIntegerField, BooleanField, CompositeKey, TextField
 
 from flowctl.model.calls.canvas import Canvas

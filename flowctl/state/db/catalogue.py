@@ -8,8 +8,6 @@ Listings and sends do not import this module. Modules that they load use
 `from flowctl.state.db import catalogue`, which defers it.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The SQL condition for failures that a composition has caught."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from peewee import SQL, fn

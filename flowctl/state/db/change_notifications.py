@@ -4,8 +4,6 @@ They contain no data and may be lost, with the connection or behind a transactio
 listeners also poll, at long intervals while `is_listening` is true.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from contextlib import closing
@@ -38,7 +36,7 @@ class ChangeListener(threading.Thread):
                 try:
                     with closing(self._driver.listen()) as channel:
                         over = self._attend(channel)
-                except (self._driver.errors, OSError):
+                except self._driver.errors, OSError:
                     self.is_listening = False
                     over = self._pause()
 

@@ -5,8 +5,6 @@ statements for them in the function `flowctl_erase_copy`, which accepts only a d
 the account may develop. `FUNCTIONS` is a template of `accounts/account_sql.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from flowctl.base.text.environments import NAME_PATTERN, PRODUCTION, SEPARATOR

@@ -12,8 +12,6 @@ meets an outage records it (`outage.py`). Until the server is back, later sends 
 after a short wait.
 """
 
-from __future__ import annotations
-
 import threading
 import weakref
 from collections.abc import Callable, Sequence

@@ -5,8 +5,6 @@ Whatever else the code does (a query, an update, another table, another column) 
 `NeedsTransaction`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, NoReturn
 

@@ -4,8 +4,6 @@ peewee only generates SQL. Connections, transactions and errors are handled here
 must survive a restart of the server and repeat whole units of work.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from enum import Enum

@@ -8,8 +8,6 @@ A mark outlasts a deletion and a renaming, as records and the history do. Rabbit
 so no pattern of an account or token may cover a marked name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import TypeVar
 

@@ -1,7 +1,5 @@
 """Conversion between values and columns, identical for both databases."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime
 from enum import StrEnum

@@ -7,8 +7,6 @@ Statements that write or lock rows are not changed: before a change, services ch
 make it (`Control.may_write`).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from functools import lru_cache

@@ -7,8 +7,6 @@ release that it records. Before 0.6.0, a scheduler that does not lead writes not
 found.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from math import ceil
 from typing import NamedTuple

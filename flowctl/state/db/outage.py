@@ -1,7 +1,5 @@
 """An outage of the database server that a send has met; a thread, not a send, finds its end."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 

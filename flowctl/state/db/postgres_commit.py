@@ -9,8 +9,6 @@ column by column, with a value that all rows share only once, which is worth a s
 new plans.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, TypeVar, cast
 

@@ -4,8 +4,6 @@ A join with the keys would be shorter. But tables such as `outbox` and `queued_c
 when they are analyzed, and the server would then compare each row of a backlog with each key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -6,8 +6,6 @@ Each change of a row by a user gives the column `receipt` a new ID, so that a wr
 change of another.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
 from functools import partial

@@ -1,7 +1,5 @@
 """The parts of the SQL conditions by which a store reads only some networks, on both databases."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import filterfalse
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The conversions of `fields.py` that a sender needs, which imports no peewee."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from typing import TypeVar

@@ -3,8 +3,6 @@
 For each operation a table has a fate: one that needs no code, `ByCode`, or `Kept`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from enum import Enum
 from typing import Any

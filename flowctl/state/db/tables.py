@@ -8,8 +8,6 @@ The values of the same names in `flowctl/model` explain most columns: `Processor
 `ProcessorRow`.
 """
 
-from __future__ import annotations
-
 import re
 
 from peewee import (

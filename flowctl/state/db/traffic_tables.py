@@ -5,8 +5,6 @@ and `places.py` (`held_call`), `cancels.py` (`dropped`), `join_values.py` (`slot
 `gathers.py` (`gathering`), `run_rows.py` (`queued_call`, `finished_count`) and `call_owners.py`.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from enum import EnumType
 from typing import Any

@@ -8,8 +8,6 @@ The position of a reader (`Mark`) is a transaction ID, `writer`, and the ID of a
 stored in the counters `NAME.writer` and `NAME.id`. A `writer` of 0 needs no correction.
 """
 
-from __future__ import annotations
-
 from flowctl.model.calls.call_events import Mark
 from flowctl.state.db.database import Repository, idempotent_writing, reading
 

@@ -1,7 +1,5 @@
 """Tables of large values; `records/stored_values.py` explains the life of one."""
 
-from __future__ import annotations
-
 from peewee import BigIntegerField, BooleanField, CompositeKey, TextField
 
 from flowctl.model.networks.secret import Secret

@@ -6,8 +6,6 @@ each field. They are read once for each network, and then divided among its depl
 During a rollout, the `spec` of a processor has the code of the canary (`networks/rollouts.py`).
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from itertools import groupby

@@ -1,7 +1,5 @@
 """Shows whether the fleet has changed, at a fraction of the cost of reading it."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Hosts, agents, deployments and workers."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """The hosts that `flowctl host` manages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flowctl.model.cluster.hosts import Host, HostAgent

@@ -10,8 +10,6 @@ created paused, and resumed when its predecessor has ended. `sharing` is the `ca
 processors.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple

@@ -4,8 +4,6 @@
 holder of the lease (`scheduling.py`); all other running schedulers are standbys.
 """
 
-from __future__ import annotations
-
 from datetime import datetime, timedelta
 
 from msgspec import structs

@@ -7,8 +7,6 @@ again; the leader finds due schedules by the index on `check_at`.
 A due schedule whose socket does not run is *held*: it leaves that index until `release`.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from datetime import datetime

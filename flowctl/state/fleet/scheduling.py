@@ -9,8 +9,6 @@ The due times of a run-time schedule have a `schedule_id`. There may be millions
 `expire` does not read them: a schedule deletes its old due times when it records new ones.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """Requests to replace the workers of an earlier release."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flowctl.model.cluster.fleet import Worker

@@ -1,7 +1,5 @@
 """Records the heartbeats of many workers with as many statements as that of one."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ An agent reports `running`, or `draining` while it shuts down. Whether it accept
 here, in the transaction of the request, so the status never lags behind it.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from peewee import SQL

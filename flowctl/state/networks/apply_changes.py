@@ -5,8 +5,6 @@
 declares are `pinned`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, cast
 

@@ -1,7 +1,5 @@
 """Ends and reopens the records of calls for which no message moves, such as values in joins."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

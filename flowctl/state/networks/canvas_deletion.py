@@ -1,7 +1,5 @@
 """Deletes the stored state of canvases, and frees their places in limits."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -5,8 +5,6 @@ gather begins with its plug and a colon. The key of the join of a fork ends with
 a row without an argument (`model/calls/tickets.py`).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Any
 

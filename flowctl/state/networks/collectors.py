@@ -4,8 +4,6 @@ A processor with a canvas counts as a way from its socket `START` to its socket 
 no plug connects them.
 """
 
-from __future__ import annotations
-
 from flowctl.model.addresses import has_short_name, processor_of, socket_name
 from flowctl.model.calls.canvas import COMPLETE, START
 from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors, Way, find_collectors

@@ -4,8 +4,6 @@ Nothing is deleted or moved. The rules of accounts and `network_scope.py` hide w
 from accounts and tokens that are limited to networks.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from flowctl.model.addresses import name_in_prefix, queue_prefix

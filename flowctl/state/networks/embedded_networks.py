@@ -8,8 +8,6 @@ For example, the processor `vat` of `shop` stands for the network `tax` (`spec.n
 declared network has no copies, as in its recipe.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import cache

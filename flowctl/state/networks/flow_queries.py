@@ -1,7 +1,5 @@
 """Queries for processors with their sockets, and sockets with their tasks."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import Any
 

@@ -5,8 +5,6 @@ the network makes an older plan fail (`expect`). A `receipt` does the same for o
 skips these checks.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime

@@ -6,8 +6,6 @@ version of its network; other entries have the version 0. The recipe of a versio
 present one and the later entries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import Any, TypeVar

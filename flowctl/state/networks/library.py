@@ -1,7 +1,5 @@
 """Library entries that users added; those that come with flowctl are files."""
 
-from __future__ import annotations
-
 from msgspec import structs
 
 from flowctl.model.networks.library import LibraryEntry

@@ -5,8 +5,6 @@ The change log has an entry for each of these changes, so all interfaces pass th
 A lock with an empty `name` is that of the whole network.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Any
 

@@ -6,8 +6,6 @@ the tickets of gathers refer, and its `key_scope`, so that no idempotency key ru
 `socket_identity` keeps both after a removal, for an undo.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec import structs

@@ -9,8 +9,6 @@ network, `shop.price.` for a processor. A row renames `old` to `new`; with an em
 object has taken the name.
 """
 
-from __future__ import annotations
-
 from functools import reduce
 from operator import and_, or_
 from typing import Any

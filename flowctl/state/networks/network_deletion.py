@@ -1,7 +1,5 @@
 """Deletes a network, and with a purge its records, also those under its former names."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from peewee import SQL, fn

@@ -4,8 +4,6 @@ Each belongs to one of them, whose recipe contains it. In its row, the columns `
 `target`, which can only refer to sockets of this network, both contain the end that is in it.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from typing import cast

@@ -4,8 +4,6 @@ The content of each file and the listing of each folder is stored as a blob, und
 snapshot of a project is named by the digest of its top folder.
 """
 
-from __future__ import annotations
-
 import re
 import zlib
 from collections.abc import Collection, Iterator, Mapping

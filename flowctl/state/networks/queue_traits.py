@@ -7,8 +7,6 @@ A priority gets a separate queue only when it is used, and the scheduler searche
 letters and the trash do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

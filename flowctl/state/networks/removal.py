@@ -5,8 +5,6 @@ Waiting messages and the due times of schedules are never deleted here: they con
 socket returns.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -4,8 +4,6 @@ The rows of the network contain the trial (`recipe/changes/canary_changes.py`), 
 operators have changed since. Both versions are derived from it, so these changes are in both.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Container
 
 from msgspec.structs import replace

@@ -9,8 +9,6 @@ gets a share of the runs. The journal has the whole new version from the beginni
 makes no version; `rollout_versions.py` derives both versions from the rows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import suppress
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Deletes schedules together with their due times."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from flowctl.state.db.bulk_sql import chunks

@@ -1,7 +1,5 @@
 """The rows of the table `schedule`, for its repository and for the commit of a call."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import reduce
 from operator import or_

@@ -1,7 +1,5 @@
 """Secrets of networks, and the keys with which they are encrypted."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec import structs

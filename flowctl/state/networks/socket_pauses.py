@@ -4,8 +4,6 @@ A pause is a counter that is named after the ID of its socket. No recipe contain
 as long as that ID: through changes, renamings and moves, and through a deletion that is undone.
 """
 
-from __future__ import annotations
-
 from peewee import SQL, NodeList, fn
 
 from flowctl.model.addresses import SocketName

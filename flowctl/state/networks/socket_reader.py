@@ -4,8 +4,6 @@ A sender needs nothing else of a network, and importing peewee and the tables wo
 of the time until its first send.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Any

@@ -4,8 +4,6 @@ A version that is applied from files has their commit. Any other has the commit 
 before, or that to which it returns.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import Any
 

@@ -4,8 +4,6 @@ An address belongs to the ID of its socket, so it lasts through changes, renamin
 through a deletion that is undone.
 """
 
-from __future__ import annotations
-
 from secrets import token_hex
 from typing import Any
 

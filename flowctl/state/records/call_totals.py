@@ -1,7 +1,5 @@
 """Totals of calls, which the leading scheduler counts from the events of workers."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 

@@ -6,8 +6,6 @@ all kinds omit two kinds of events: a `batch`, which reports the calls of one co
 `CHANGE`, which contains a whole alert.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Sequence
 from datetime import datetime

@@ -5,8 +5,6 @@ nothing to the readers of other networks. So reading them takes the same time wi
 calls.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 
 from peewee import fn

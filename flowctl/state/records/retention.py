@@ -6,8 +6,6 @@ return a purged message from the trash. The repeats of an idempotency key are kn
 its call. An empty `who` marks a retention time of the scheduler.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, NamedTuple

@@ -9,8 +9,6 @@ else the time since which searches have found no reference (`services/values/col
 `@NAME ` for the caller that stored it, an account that may only call some sockets.
 """
 
-from __future__ import annotations
-
 import re
 from base64 import b64decode, b64encode
 from collections.abc import Collection, Iterator, Sequence

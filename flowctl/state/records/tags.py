@@ -11,8 +11,6 @@ runs, only those runs are checked against the other terms. These queries never n
 since the scope of a token would then read all of it. Otherwise each term becomes a subquery.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta

@@ -6,8 +6,6 @@ as in `vat-rate`.
 There, `vat` stands for the network `tax`, and `tax/rate` is the original. `Original.user` is `vat`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import Struct

@@ -3,8 +3,6 @@
 A plug keeps its own name, and with it its queue and the messages in it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec import structs

@@ -5,8 +5,6 @@ they are. Plugs and canvases of other networks refer to the new name (`renamed_l
 follows by `name_changes`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Collects the messages of a backup on the disk, each once."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ They pass through the database because every host can reach it. A response is de
 taken, or with its request.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from datetime import datetime
 from typing import Any

@@ -5,8 +5,6 @@ outbox to a queue that was already read. So a trigger copies what is deleted fro
 long as the backup renews a lease. Being in the database, it also covers daemons of other versions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 

@@ -9,8 +9,6 @@ changed: `hidden` by the filter, and `skipped` because the action does not apply
 A change of the selection removes its marks, except those of the targets for which it has failed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial

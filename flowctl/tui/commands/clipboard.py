@@ -3,8 +3,6 @@
 It goes through OSC 52, tmux and a program of the desktop, and into a file.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

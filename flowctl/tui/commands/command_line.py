@@ -4,8 +4,6 @@
 actions. Other commands of flowctl run in a process, and a view shows their output.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -13,8 +13,6 @@ decide, see `_is_shell`.
     queue purge NAME        Shell
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -3,8 +3,6 @@
 Reading, planning and applying happen in a thread.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """`:write FILE`: save a listing as csv or json, or the screen as txt, ansi or svg."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Callable
 from pathlib import Path

@@ -3,8 +3,6 @@
 The palette lists all available actions and views, which the user searches by typing.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial

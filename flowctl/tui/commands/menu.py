@@ -1,7 +1,5 @@
 """The menu: views, recipes, dead letters, themes and help."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 

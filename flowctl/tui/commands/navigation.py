@@ -3,8 +3,6 @@
 `screen.stage` holds the changes of concurrency that wait for Enter, and is false if there are none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial

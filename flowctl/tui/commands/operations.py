@@ -4,8 +4,6 @@
 nothing before Enter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any

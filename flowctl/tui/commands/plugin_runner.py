@@ -6,8 +6,6 @@ A `Plugin` is a key that the user defines in `plugins.toml`. A plugin with place
 for each selected object; any other runs once, with the target None.
 """
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ The result becomes `Application.denied`, which only hides hints and entries of m
 still work, and the services then report the missing right.
 """
 
-from __future__ import annotations
-
 from flowctl.model.cluster.access import DAEMONS, RIGHTS, Right
 from flowctl.services.access import accounts
 from flowctl.services.control import Control

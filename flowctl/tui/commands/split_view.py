@@ -5,8 +5,6 @@ it. A dashboard has its panels instead, so there the same keys turn, hide and sc
 panels of a list give way to a split view.
 """
 
-from __future__ import annotations
-
 from typing import cast
 
 from textual import events

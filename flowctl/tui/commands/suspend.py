@@ -1,7 +1,5 @@
 """Suspend the cockpit while another program uses the terminal."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable
 from typing import Any, TypeVar

@@ -1,7 +1,5 @@
 """Switch to another cluster or network, and name that cluster in commands for the shell."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 

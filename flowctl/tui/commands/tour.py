@@ -1,7 +1,5 @@
 """The tour of `flowctl demo`: a bar that names the next step until the user has done it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass

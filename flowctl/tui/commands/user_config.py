@@ -1,7 +1,5 @@
 """The user's own settings of the cockpit: keys, columns and plugins."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path

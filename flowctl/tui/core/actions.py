@@ -10,8 +10,6 @@ cursor on one, and those for its shape or state, such as `list`, `text`, `pictur
 `draft`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass

@@ -7,8 +7,6 @@ broker, so neither can freeze it.
 A `Control` is what services take to reach the database and the broker.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack

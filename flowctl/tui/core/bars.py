@@ -4,8 +4,6 @@ The line has hints such as `l logs`. While something is not applied yet, highlig
 that (`chips`) replace the hints.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Base class of views with a list on the left, and panels about its selected row beside it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from textual.geometry import Region

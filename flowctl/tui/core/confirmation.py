@@ -1,7 +1,5 @@
 """Decide whether an action is possible, and what to ask for confirmation. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime

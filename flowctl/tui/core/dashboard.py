@@ -11,8 +11,6 @@ same way in all dashboards.
     def place_tiles(self, area): return dict(zip((left, right), columns(area, 40, 1.0)))
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

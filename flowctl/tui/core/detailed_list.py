@@ -3,8 +3,6 @@
 A panel reads only while it is visible, and only after the cursor has rested on a row.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple

@@ -5,8 +5,6 @@ successful calls (`failures.explain_kind`). Explanations are computed in a threa
 and remembered.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from datetime import datetime, timedelta
 from functools import partial

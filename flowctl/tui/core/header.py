@@ -1,7 +1,5 @@
 """The header: the user's place, the state of cluster and connection, and the tabs. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """History of inputs for each prompt, kept in a file that only its owner can read."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -9,8 +9,6 @@ use only a few capitals, + and -; no change is bound to a key that is harmless i
 The last rule is also enforced for `keymap.toml`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path

@@ -5,8 +5,6 @@ widget `Grid` filters and sorts them, and has the cursor and the marks. The data
 terms of a filter instead, such as `tag=` (`selector_terms.py`).
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Messages to the user: shown briefly at the bottom, and listed with time and command."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime

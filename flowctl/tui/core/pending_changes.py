@@ -1,7 +1,5 @@
 """Changes without a result: they may still happen, so the user is told."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime

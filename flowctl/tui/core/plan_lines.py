@@ -1,7 +1,5 @@
 """Plans as the lines of a confirmation. Pure."""
 
-from __future__ import annotations
-
 from flowctl.base.text.formatting import printable
 from flowctl.output.render.basics.lines import Line, line
 from flowctl.output.render.basics.tones import Tone

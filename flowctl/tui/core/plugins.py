@@ -18,8 +18,6 @@ object's document. Values in `shell = "..."` are quoted. Values that begin with 
 program would read them as options.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Run programs in the background, each once, and collect their output."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

@@ -4,8 +4,6 @@ Views cannot import those two, which import the views. `Cockpit` (`app.py`) is t
 and `MainScreen` the `ViewScreen`; the other protocols describe their parts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Save the content of a view to a new file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from flowctl.base.config.paths import expand

@@ -1,7 +1,5 @@
 """Staged changes of concurrency: + and - edit them, Enter applies, Esc discards."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Any

@@ -3,8 +3,6 @@
 They do not import the screen, which is made of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, Protocol
 

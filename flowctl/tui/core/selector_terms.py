@@ -1,7 +1,5 @@
 """The terms of a filter that the database applies: `tag=order=4711` and `ran-by=shop/price@7`."""
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

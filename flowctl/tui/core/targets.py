@@ -1,7 +1,5 @@
 """The target of an action: an object by kind, name and network."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ changes when the panel's data may have, such as the numbers of the selected proc
 stamp, the panel reads `every` ticks after its last read; with the same one, after `QUIET` ticks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial

@@ -1,7 +1,5 @@
 """Keep keys typed before a view shows its first data, and apply them in order when it does."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime
 from functools import partial

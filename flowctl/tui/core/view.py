@@ -6,8 +6,6 @@ history keeps the `memory` of the view, and gives it to `recall` of the next one
 Methods named `do_…` are the handlers of keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any, ClassVar, cast

@@ -5,8 +5,6 @@ breadcrumbs: the locations that were opened one inside the other, such as a proc
 logs. Going back or forward leaves only the new location in `trail`; `out` removes only its end.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field

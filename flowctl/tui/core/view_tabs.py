@@ -4,8 +4,6 @@ A view shows related things, such as hosts and their workers, each in a tab. A v
 tabs is its only tab. Commands, plugins and `views.toml` name tabs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto

@@ -1,7 +1,5 @@
 """The views of the cockpit. `VIEWS` registers them with their tabs; the first is the start view."""
 
-from __future__ import annotations
-
 from flowctl.features.alerts.views.alerts import Alerts
 from flowctl.features.editor.views.library import LibraryView
 from flowctl.features.graph.views.graph import Graph

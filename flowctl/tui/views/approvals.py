@@ -1,7 +1,5 @@
 """The inbox: calls that wait for a decision."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The list of calls, and operations such as replay and retry."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence
@@ -232,7 +230,7 @@ def _editable(given: Value) -> str:
     """Return an input as one line of JSON; empty if that is not possible."""
     try:
         text = json.dumps(json.loads(without_marks(given.body)), ensure_ascii=False)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return ""
     return text if len(text) <= _LONGEST else ""
 

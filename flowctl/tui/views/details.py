@@ -1,7 +1,5 @@
 """Details of one object as a sheet or as YAML, and the output of a command."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Sequence
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The feeds of events and of changes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """The lists that only show the table of a kind, such as processors and plugs."""
 
-from __future__ import annotations
-
 from flowctl.output.render.basics.kinds import kind_of
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.view_history import ViewLocation

@@ -1,7 +1,5 @@
 """The live logs of daemons, workers and functions of all hosts, merged by time."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace

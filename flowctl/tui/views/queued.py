@@ -3,8 +3,6 @@
 A group of failures, named `SOCKET EXCEPTION`, stands here for the dead letters of that socket.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from flowctl.errors import NotFound

@@ -5,8 +5,6 @@ selectors. A single word selects the runs with this tag, or else of this task, i
 Other terms are compared with the cells of the rows.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ Each action has a function that carries it out and returns the message to show. 
 `…_arguments` returns the arguments of the command line that would do the same.
 """
 
-from __future__ import annotations
-
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.schedule import Overlap, Schedule
 from flowctl.recipe.syntax.units import parse_duration

@@ -1,7 +1,5 @@
 """The git source of a processor: its commits and tags, the code at each, and which one runs."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """One run as a folded timeline of the nodes in `model/calls/run_nodes.py`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """The versions of a network, to compare and restore, and their rollouts, to promote or abort."""
 
-from __future__ import annotations
-
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.rollouts import RolloutState

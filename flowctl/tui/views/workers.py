@@ -1,7 +1,5 @@
 """The list of workers; for a processor without workers, the reason."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from flowctl.output.render.basics.listing import Board

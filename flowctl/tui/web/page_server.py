@@ -5,8 +5,6 @@ or to give each window its own environment. `tests/tui/test_tui_textual_internal
 release changes them.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from abc import ABC, abstractmethod

@@ -4,8 +4,6 @@ Each window runs a cockpit as a separate process, which gets the token or the UR
 its environment. If a token expires, or a token or an account is deleted, its windows are closed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os
@@ -221,7 +219,7 @@ class SharedServer(PageServer):
         """Check a token or an account; end its login if it was deleted or has expired."""
         try:
             await asyncio.to_thread(login.check)
-        except (Denied, NotFound):
+        except Denied, NotFound:
             await self._end(login)
             return False
         except FlowError:  # the database does not respond, which the cockpit shows

@@ -5,8 +5,6 @@ read. Requests without either, under another name of this machine, or from anoth
 The page loads nothing from elsewhere, which its Content-Security-Policy enforces.
 """
 
-from __future__ import annotations
-
 import hmac
 import logging
 import os

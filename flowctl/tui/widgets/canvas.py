@@ -7,8 +7,6 @@ A `Line` consists of spans: texts with a `Tone` such as `WARN`, which the theme 
 `over` of a line is painted above its tones, and that of a canvas below them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import lru_cache
 from typing import Protocol, cast

@@ -1,7 +1,5 @@
 """A panel in which the user selects several items of a list."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 
 from flowctl.output.render.basics.lines import Line, line

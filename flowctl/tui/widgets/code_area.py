@@ -1,7 +1,5 @@
 """Textual's text area with Python's indentation and highlighting; it sends only changed cells."""
 
-from __future__ import annotations
-
 import re
 from itertools import zip_longest
 from typing import Any, Self, cast

@@ -1,7 +1,5 @@
 """The editor of the cockpit: a text area in a frame that fills the screen."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple

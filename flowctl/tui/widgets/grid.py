@@ -1,7 +1,5 @@
 """The widget of listings: cursor, marks, order and filter; the cursor stays on its object."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 from textual import events

@@ -1,7 +1,5 @@
 """A widget for long texts, with search and wrapping; a changed text keeps its position."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

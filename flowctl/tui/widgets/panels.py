@@ -1,7 +1,5 @@
 """Boxes over the view: confirmations, help, lists to choose from, messages; one at a time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from textual import events

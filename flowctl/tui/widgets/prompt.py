@@ -3,8 +3,6 @@
 `InputText` is the text with its cursor (pure); `Prompt` is the widget.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 

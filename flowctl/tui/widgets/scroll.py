@@ -4,8 +4,6 @@ While it follows, the newest line is at the bottom. After scrolling up, new line
 text.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

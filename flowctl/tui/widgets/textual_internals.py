@@ -4,8 +4,6 @@
 """
 # ruff: noqa: SLF001
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable
 from contextlib import suppress

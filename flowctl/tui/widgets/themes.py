@@ -4,8 +4,6 @@ For example, a theme decides the colour of `Tone.WARN`. Most themes use the back
 terminal. Colours are from the 256-colour table, whose escape sequences are short.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cached_property

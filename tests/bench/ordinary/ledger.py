@@ -1,7 +1,5 @@
 """Figures from the times that the functions record (pure)."""
 
-from __future__ import annotations
-
 import heapq
 from collections import deque
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The loads of the part `ordinary`, and their figures."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from functools import partial

@@ -1,7 +1,5 @@
 """flowctl, Celery and Dramatiq with the same tasks and the same processes, each on new servers."""
 
-from __future__ import annotations
-
 import json
 import re
 import sqlite3

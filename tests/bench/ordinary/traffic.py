@@ -1,7 +1,5 @@
 """Mixed traffic, drawn from a seed (pure)."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Sequence
 from typing import NamedTuple

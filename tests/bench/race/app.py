@@ -1,7 +1,5 @@
 """flowctl in the headline: the `App` of on_flowctl.py, whose calls all come from that program."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Sequence

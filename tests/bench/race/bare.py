@@ -1,7 +1,5 @@
 """The limit of broker and database: a program that does only what a durable hop cannot do without."""
 
-from __future__ import annotations
-
 import multiprocessing
 import time
 from contextlib import closing

@@ -4,8 +4,6 @@ The machine is noisy, so the systems take turns, round after round, and the midd
 counts. Only ratios within one run say something.
 """
 
-from __future__ import annotations
-
 import random
 import statistics
 import subprocess

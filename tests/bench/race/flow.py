@@ -1,7 +1,5 @@
 """flowctl in the race: one network on one pair of broker and database."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ The systems take turns, round after round. Only the processes of one of them run
 CPU time of the servers is its own.
 """
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager

@@ -1,7 +1,5 @@
 """What the functions noted, and what follows from it (pure, but for reading the file)."""
 
-from __future__ import annotations
-
 import struct
 from pathlib import Path
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The peers: each in a separate environment, and configured as its documentation recommends for durable work."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A user's project, made of some programs of this folder; `flowctl apply` uploads it."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Steady load: a program sends one call at a time while the workers run."""
 
-from __future__ import annotations
-
 import json
 import statistics
 import time

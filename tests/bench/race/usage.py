@@ -1,7 +1,5 @@
 """CPU time and memory of the processes that a part starts, also of those that end or detach."""
 
-from __future__ import annotations
-
 import ctypes
 import resource
 import threading

@@ -1,7 +1,5 @@
 """Takes the part of the agents: places workers, tells them of changes, and starts again what has crashed."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import replace

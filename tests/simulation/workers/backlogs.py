@@ -1,7 +1,5 @@
 """Draws the cluster on which a flow runs, and lets its work pile up: more sends, rates, and short queues."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from dataclasses import replace
 from random import Random

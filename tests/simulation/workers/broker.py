@@ -4,8 +4,6 @@ Its operations, its SQL, and the prefetch of its consumers are the real ones. Th
 delivery of each process are steps. So a publish or an acknowledgement that is not written yet is lost in a crash.
 """
 
-from __future__ import annotations
-
 import sqlite3
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence

@@ -5,8 +5,6 @@ The attempts that may be repeated leave the ledger. So all other laws still find
 With `at_most_once`, an attempt starts once before the retry of all failures, and once after it. One whose outcome was lost fails.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

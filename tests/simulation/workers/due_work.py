@@ -4,8 +4,6 @@ A call is due when the functions before it in its run have ended. Unless a rule 
 while all executors are idle. And a flow never comes to rest with messages that no worker takes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from math import inf
 

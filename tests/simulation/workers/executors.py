@@ -4,8 +4,6 @@ A function runs at once when its call starts, with the code of `agentd/runtime`.
 drawn duration, in which other things happen. An interruption does not stop it: it uses its grace period.
 """
 
-from __future__ import annotations
-
 import json
 from collections import deque
 from collections.abc import Callable

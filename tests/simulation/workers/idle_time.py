@@ -4,8 +4,6 @@ Daemons poll, so they never rest, and a flow may wait for a month. So while no w
 times, and the polls are late. It stops for the end of a call, a restart, and each time that a rule has declared.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from math import inf
 

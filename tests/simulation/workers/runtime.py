@@ -1,7 +1,5 @@
 """Runs a flow on stepped workers: the real ones, with the real store and broker, in one thread and on a simulated clock."""
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """The tasks of the leading scheduler that move messages, each as a thread with the interval of the daemon."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Gives tasks `at_most_once`, on stepped workers that crash often. `crashes.py` has its laws."""
 
-from __future__ import annotations
-
 from random import Random
 
 from tests.simulation.graph import Flow

@@ -1,7 +1,5 @@
 """The threads of several processes as steps of one thread, in a drawn order and on a simulated clock."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass

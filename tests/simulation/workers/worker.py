@@ -3,8 +3,6 @@
 Each loop is the real one. Where it would wait, its step ends.
 """
 
-from __future__ import annotations
-
 import selectors
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Executors on the bench, on this Python and on those that FLOWCTL_TEST_PYTHONS names."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

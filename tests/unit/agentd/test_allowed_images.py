@@ -1,7 +1,5 @@
 """The list of allowed sources applies to container images and to the folders mounted in them."""
 
-from __future__ import annotations
-
 import pytest
 
 from agentd.provisioning.allowed_sources import (

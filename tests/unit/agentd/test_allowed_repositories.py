@@ -1,7 +1,5 @@
 """Repositories that are fetched from allowed sources refer to no others."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import threading

@@ -1,7 +1,5 @@
 """The list of allowed sources: which forms of an address it accepts, and that clever ones do not pass."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

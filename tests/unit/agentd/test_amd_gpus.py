@@ -1,7 +1,5 @@
 """The GPUs of AMD that `amd-smi list -e --json` prints; the values are those of a host with MI325X."""
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

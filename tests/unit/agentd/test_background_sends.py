@@ -1,7 +1,5 @@
 """Background tasks of a real executor, and the sends that do not wait for the outcome of a call."""
 
-from __future__ import annotations
-
 import json
 import sys
 import sysconfig

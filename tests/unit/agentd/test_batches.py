@@ -1,7 +1,5 @@
 """Batches: their rules in recipes and tasks, how they form, and how local runs follow them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from types import SimpleNamespace
 from typing import Any

@@ -1,8 +1,6 @@
 """The first line of a failed build names the reason; these are real outputs, shortened."""
 # ruff: noqa: RUF001
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

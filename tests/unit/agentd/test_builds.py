@@ -1,7 +1,5 @@
 """Building aside, alone, in bounded time, with a log."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

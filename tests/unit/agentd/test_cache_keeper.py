@@ -1,7 +1,5 @@
 """What an agent keeps in its cache, what it removes, and when it builds again."""
 
-from __future__ import annotations
-
 import errno
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The agent builds a canary beside a running worker, and the worker divides the runs."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 from msgspec.structs import replace

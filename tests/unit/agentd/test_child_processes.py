@@ -1,7 +1,5 @@
 """Inline code spreads its work over processes, and finds itself as a module in a file does."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

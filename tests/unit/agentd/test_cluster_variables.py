@@ -1,7 +1,5 @@
 """The programs that an application starts in place find the cluster of its agent."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Which files count as the code of a source, and how an edit is found."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

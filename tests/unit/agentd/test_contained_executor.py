@@ -1,7 +1,5 @@
 """Starts of containers that fail, and workers that meet a container for the first time."""
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

@@ -1,7 +1,5 @@
 """What failed and was corrected is tried at once: the clocks of these tests stand still."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from queue import SimpleQueue
 

@@ -1,7 +1,5 @@
 """An agent waits for the calls of ending workers, unless it is forced or a signal sets a limit."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

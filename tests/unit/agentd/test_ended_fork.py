@@ -1,7 +1,5 @@
 """A forked worker that ends at once leaves no process that its agent could wait for."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

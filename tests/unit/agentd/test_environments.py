@@ -1,7 +1,5 @@
 """Environments built from real packages (made here), shared, moved into place, and pruned."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

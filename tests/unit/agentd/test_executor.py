@@ -1,7 +1,5 @@
 """The executor, driven over a real socketpair as the worker drives it."""
 
-from __future__ import annotations
-
 import ast
 import contextlib
 import json

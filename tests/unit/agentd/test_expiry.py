@@ -1,7 +1,5 @@
 """Expiry of calls that wait in a batch, in a join, or for a limit."""
 
-from __future__ import annotations
-
 import selectors
 from collections.abc import Iterator
 from datetime import timedelta

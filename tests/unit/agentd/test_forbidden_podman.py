@@ -1,7 +1,5 @@
 """An agent whose unit forbids podman reports that, and does not offer containers."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """No GPU is assigned twice, whichever process ends."""
 
-from __future__ import annotations
-
 import fcntl
 import os
 import subprocess

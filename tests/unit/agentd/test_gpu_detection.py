@@ -1,7 +1,5 @@
 """The GPUs of a host, as a program in the place of `nvidia-smi` lists them."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

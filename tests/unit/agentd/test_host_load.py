@@ -1,7 +1,5 @@
 """The usage of all workers in the heartbeat of their agent."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from agentd.host.host_load import HostLoad

@@ -1,7 +1,5 @@
 """What an agent offers for reservations: as told, else what it may use."""
 
-from __future__ import annotations
-
 from argparse import ArgumentTypeError
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A deployment that nobody calls has no worker, and one again with the first message."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from msgspec.structs import replace

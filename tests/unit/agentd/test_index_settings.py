@@ -1,7 +1,5 @@
 """Each tool gets the indexes that the host has configured for the other."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

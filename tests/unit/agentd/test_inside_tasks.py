@@ -1,7 +1,5 @@
 """What surrounds a function in its executor: hooks, sends, `logging`, Sentry and OpenTelemetry."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import site

@@ -1,7 +1,5 @@
 """Files in Git LFS arrive with their content, or the build fails."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import ssl

@@ -1,7 +1,5 @@
 """Transcripts of the machine: what it hears, and what it does."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Many deployments at once: their workers start a few at a time."""
 
-from __future__ import annotations
-
 from agentd.machine.machine import Machine
 from flowctl.model.states import Desired, WorkerStatus
 from tests.support.agent_transcript import Playbook, make_assignment

@@ -1,7 +1,5 @@
 """Changed code keeps the worker process if only its executors must be replaced."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """An agent that cannot read what newer programs stored reports it, and continues when it can."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from agentd.machine.inputs import AssignmentsRead, DatabaseUnavailable

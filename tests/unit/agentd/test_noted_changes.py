@@ -1,7 +1,5 @@
 """Changes of the process are noted, so that calls that change nothing cost no system calls."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

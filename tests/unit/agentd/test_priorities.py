@@ -1,7 +1,5 @@
 """Priorities in the admission of a worker, and in local runs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from math import inf
 

@@ -1,7 +1,5 @@
 """The memory of real processes: children count, and pages that forks share count once."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """An answer is recognised even if its event is reported before that of the question."""
 
-from __future__ import annotations
-
 import json
 import os
 import select

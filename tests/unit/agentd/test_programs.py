@@ -1,7 +1,5 @@
 """Programs behind `command` sources: which line answers which call."""
 
-from __future__ import annotations
-
 import json
 import os
 import select

@@ -1,7 +1,5 @@
 """Local packages of a project: when they are built again, and what their code finds."""
 
-from __future__ import annotations
-
 from importlib.metadata import distributions
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Workers leave it to their agent to watch the database, and are woken for all that concerns them."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path

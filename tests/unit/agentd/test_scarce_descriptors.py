@@ -1,7 +1,5 @@
 """Starts of executors that fail because descriptors are scarce: none of them must stay open."""
 
-from __future__ import annotations
-
 import os
 import resource
 import sys

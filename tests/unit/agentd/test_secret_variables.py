@@ -1,7 +1,5 @@
 """Which values of an `env_file` are masked in logs."""
 
-from __future__ import annotations
-
 import pytest
 
 from agentd.execution.secret_variables import secret_parts

@@ -1,7 +1,5 @@
 """Code from real repositories, made here; hostile addresses and refs are refused."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Each call begins in the state that loading left, whatever earlier calls did to the process."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The link against a store of this test's own, that answers or does not."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """How an attempt of a stream is compared with the values that have left."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

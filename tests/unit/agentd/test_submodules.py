@@ -1,7 +1,5 @@
 """Submodules of a git source: real repositories, fetched at the commits that are pinned."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Files of tasks on a host: copies that they wrote into, lasting folders, and watched files."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from datetime import timedelta

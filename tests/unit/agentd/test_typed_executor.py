@@ -1,7 +1,5 @@
 """Typed tasks in real executors, whose environment has no flowctl, or an older one."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

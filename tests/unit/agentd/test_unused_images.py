@@ -1,7 +1,5 @@
 """Which images of a host are unused; the engine is a program that succeeds."""
 
-from __future__ import annotations
-
 import os
 import time
 from pathlib import Path

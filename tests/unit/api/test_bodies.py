@@ -1,7 +1,5 @@
 """Bodies of requests become values."""
 
-from __future__ import annotations
-
 import base64
 import json
 

@@ -1,7 +1,5 @@
 """/openapi.json describes what the server accepts and returns."""
 
-from __future__ import annotations
-
 import json
 import re
 

@@ -1,7 +1,5 @@
 """Limits of requests: how many at the same time, and how long one may take to arrive."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from typing import Any

@@ -1,7 +1,5 @@
 """The listening socket of the API."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

@@ -1,7 +1,5 @@
 """Names of operations in /openapi.json are unique, also for generators that change case and separators."""
 
-from __future__ import annotations
-
 import re
 from datetime import timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """`GET /v1/runs/ID/summary`, and the tokens that may read it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """/openapi.json contains the schemas of recipes and annotations so that code generators can read them."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A network without a number stands for all its versions."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

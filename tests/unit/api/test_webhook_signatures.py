@@ -1,7 +1,5 @@
 """Signatures of webhooks: the published examples, and others that the official libraries made."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import Misconfigured

@@ -1,7 +1,5 @@
 """An App gives the recipe that a user would write, with errors that name the remedy."""
 
-from __future__ import annotations
-
 import pickle
 import re
 import subprocess

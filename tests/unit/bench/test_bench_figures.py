@@ -1,7 +1,5 @@
 """A run keeps what it found, whatever fails."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

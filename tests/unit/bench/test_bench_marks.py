@@ -1,7 +1,5 @@
 """What follows from the notes of a race."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.bench.race.marks import Nap, Stage, flows, idle, makespan, rate, time_to_join

@@ -1,7 +1,5 @@
 """Mixed traffic, the ideal dispatcher, and the figures of a ledger."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.bench.ordinary.ledger import Call, busy_share, dispatch_ideally, idle_share

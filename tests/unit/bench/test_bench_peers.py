@@ -1,7 +1,5 @@
 """The systems that flowctl is compared with."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

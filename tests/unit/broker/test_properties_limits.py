@@ -1,7 +1,5 @@
 """Ids and names of foreign messages that the state database cannot store are refused."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.broker.properties import from_properties, salvage, to_properties

@@ -1,7 +1,5 @@
 """Each command and option that a text in the source advises is one that flowctl accepts."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A number without a unit in `--since`, and in `since` of the HTTP API."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta
 

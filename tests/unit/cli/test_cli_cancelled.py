@@ -1,7 +1,5 @@
 """What `cancel` promises, and what `queue` says about messages that were cancelled."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Comments of a recipe are stored with its network, and are no change of it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

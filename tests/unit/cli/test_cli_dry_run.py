@@ -1,7 +1,5 @@
 """`--dry-run` writes nothing: every command that has it is found and run with arguments that matter."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

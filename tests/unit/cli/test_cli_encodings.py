@@ -1,7 +1,5 @@
 """A terminal that is not in UTF-8: no answer fails, and what programs read stays what it is."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

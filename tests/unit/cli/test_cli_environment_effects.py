@@ -4,8 +4,6 @@ The cases are the lines of `tests/options/cases.py`, which cover the tree of com
 the network shop and the IDs of its calls, and run beside a copy that has the same objects.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from hashlib import blake2s
 

@@ -1,7 +1,5 @@
 """The names, schedules, links and rights of copies in environments, on the command line."""
 
-from __future__ import annotations
-
 import json
 import sqlite3
 from collections.abc import Iterator

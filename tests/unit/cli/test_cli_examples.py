@@ -1,7 +1,5 @@
 """The examples at the end of `flowctl COMMAND --help` are command lines that flowctl accepts."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from itertools import takewhile

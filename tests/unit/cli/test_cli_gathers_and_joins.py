@@ -1,7 +1,5 @@
 """The options and warnings of gathers and joins, and how commands show a partial run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

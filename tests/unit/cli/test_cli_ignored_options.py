@@ -1,7 +1,5 @@
 """An option that does not fit the others is honoured, warned of or refused, but never dropped."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """`ls calls --input` finds recent calls by a text in their input, and says how far it has read."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

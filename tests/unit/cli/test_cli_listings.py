@@ -1,7 +1,5 @@
 """Programs get everything that there is, people a page; who limits a listing gets what was asked for."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

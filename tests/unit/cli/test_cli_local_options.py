@@ -1,7 +1,5 @@
 """Options that concern the cockpit, this machine or a module take effect, or cause a warning."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import nullcontext
 from pathlib import Path

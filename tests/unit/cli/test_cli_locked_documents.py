@@ -1,7 +1,5 @@
 """Commands that change a processor print its lock, as `flowctl show` does."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """`lock` and `unlock`, and commands that show locks or are refused because of them."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What commands print is fit for the log of a CI job."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """However long a listing is, only a few of its pages are in memory at once."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Iterator
 from datetime import UTC, datetime

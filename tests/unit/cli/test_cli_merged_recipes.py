@@ -1,7 +1,5 @@
 """Commands and the client merge files with each other and with applications."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

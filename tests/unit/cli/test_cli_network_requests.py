@@ -1,7 +1,5 @@
 """Requests for whole networks, and names that only look like one."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A command that can lose or repeat work, or expose a value, says so when it runs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -5,8 +5,6 @@ each new option a line in `tests/options/cases.py` on which it makes a differenc
 `python -m tests.options` tries more combinations than these tests.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

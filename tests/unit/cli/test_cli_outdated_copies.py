@@ -1,7 +1,5 @@
 """`flowctl apply` updates outdated copies of networks that are used as processors, also without a change."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Listings that come in pages: the same text as a whole one, and each page written before the next is read."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

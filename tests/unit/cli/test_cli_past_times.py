@@ -1,7 +1,5 @@
 """Past times in words: `yesterday 03:10` and `2 h ago`."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """`plan` runs the planner, and reports what the hosts have no room for."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.model.cluster.fleet import Resources

@@ -1,7 +1,5 @@
 """Whoever sent a call can ask for it while it waits; an id that never was stays unknown."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from uuid import UUID
 

@@ -1,7 +1,5 @@
 """`flowctl secret reencrypt` replaces the key of existing values."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

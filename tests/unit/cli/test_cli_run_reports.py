@@ -1,7 +1,5 @@
 """What `show run` and `wait` report about runs that are large, have failed or are stuck."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Contexts with `ssh`, as far as they need no connection."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

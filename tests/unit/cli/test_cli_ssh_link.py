@@ -1,7 +1,5 @@
 """The heartbeats of the link between client and host, over pipes."""
 
-from __future__ import annotations
-
 import io
 import os
 import struct

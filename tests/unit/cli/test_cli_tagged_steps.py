@@ -1,7 +1,5 @@
 """What `cancel --tag` promises to spare is spared, in each shape of a run that serves several tenants."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

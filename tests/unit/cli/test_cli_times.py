@@ -1,7 +1,5 @@
 """Times as they are printed, read back by options: in any zone, also while clocks are changed."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """The changed files and lines in `diff` of versions and in `show version`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`versions`, `restore`, and versions in `diff`, `export` and `apply`."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Changes, events, locks and queues name the app and its tasks; documents keep the stored words."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """`flowctl errors explain`, the same in Python, and the test that it writes."""
 
-from __future__ import annotations
-
 import ast
 import json
 import os

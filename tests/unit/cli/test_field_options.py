@@ -1,7 +1,5 @@
 """Options of commands that fields of structs declare."""
 
-from __future__ import annotations
-
 from typing import Annotated, Any
 
 import pytest

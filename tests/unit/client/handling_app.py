@@ -1,7 +1,5 @@
 """Tasks that fail, and handlers for them."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any, NoReturn
 

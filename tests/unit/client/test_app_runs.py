@@ -1,7 +1,5 @@
 """An app finds and cancels its runs, also one item of a map."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from random import Random

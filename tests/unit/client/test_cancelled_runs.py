@@ -1,7 +1,5 @@
 """A cancelled run has one state, also if calls of it had failed."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """How the failures around `catch`, `always` and deadlines are reported, and polls."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

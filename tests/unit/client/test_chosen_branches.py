@@ -1,7 +1,5 @@
 """A join is skipped if a call in one of its branches has chosen to leave a required argument out."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

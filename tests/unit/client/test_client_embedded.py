@@ -1,7 +1,5 @@
 """Clients of networks that are used as processors, in Python and over HTTP; the test records calls as workers would."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Flows over a real state and broker where no worker runs: the test says what became of calls."""
 
-from __future__ import annotations
-
 import asyncio
 import doctest
 import pickle

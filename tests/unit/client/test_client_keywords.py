@@ -1,7 +1,5 @@
 """Which keywords of a call reach the function, and which are options."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Names are looked up again when something changed, and only then."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Python takes seconds, a timedelta or a datetime wherever it takes a duration."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """Failures that an error plug has handled, and those of which nothing else would tell."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A large list of results reaches the next step, the plugs of its task and the caller."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

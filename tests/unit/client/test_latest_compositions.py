@@ -1,7 +1,5 @@
 """A `latest` join keeps the value of a call that waits for its composition; that is no waiting value."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl import App, Composition, LocalFlow

@@ -1,7 +1,5 @@
 """`flowctl ls joins` counts the values of a stream in a gather, but not its end."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """What arrives in a `LocalFlow`: unset fields, files, and deliveries to webhooks."""
 
-from __future__ import annotations
-
 import gc
 import tempfile
 from collections import Counter, defaultdict

@@ -1,7 +1,5 @@
 """What logs and listings say about one call of a run: its tags and its progress."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

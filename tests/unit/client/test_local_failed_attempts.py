@@ -1,7 +1,5 @@
 """Attempts that fail in a local flow: their sends, and the warnings that a test gets."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

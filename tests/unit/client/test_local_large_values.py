@@ -1,7 +1,5 @@
 """Arrays and large values in a `LocalFlow`, between typed tasks."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import numpy as np

@@ -1,7 +1,5 @@
 """`limit`, `fair` and `debounce` of tasks, with the simulated clock of a local flow."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

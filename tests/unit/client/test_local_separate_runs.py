@@ -1,7 +1,5 @@
 """Tasks that start separate runs, in a local flow."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

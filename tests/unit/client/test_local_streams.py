@@ -1,7 +1,5 @@
 """Streams of tasks in a test."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import AsyncIterator, Iterator
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """Tags from the senders and inputs of tasks, in a local flow, and their key in recipes."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl import App

@@ -1,7 +1,5 @@
 """The size of a value changes nothing: records, error plugs and paths, in a local flow."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

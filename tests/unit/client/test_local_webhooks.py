@@ -1,7 +1,5 @@
 """Deliveries to webhooks in a `LocalFlow`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The tag of a step passes to the later steps of its pipeline, and never to the work of others."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import timedelta
 from typing import Any

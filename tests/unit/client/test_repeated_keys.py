@@ -1,7 +1,5 @@
 """A key that is used again with other arguments; warnings are errors, so a repeat outside of `warns` has none."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """With `restart_failed`, a key starts again after a failure or a cancellation, and only then."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from itertools import chain

@@ -1,7 +1,5 @@
 """A failure is settled by the first repair, and the other repairs know of that."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress

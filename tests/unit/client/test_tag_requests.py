@@ -1,7 +1,5 @@
 """A cancellation or deletion by tags applies to all work that was sent before it, also from a task."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from enum import Enum

@@ -1,7 +1,5 @@
 """A deletion by tags leaves nothing of a customer's ended runs, and spares other customers."""
 
-from __future__ import annotations
-
 import asyncio
 from base64 import b64encode
 from typing import Any

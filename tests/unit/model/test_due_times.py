@@ -1,7 +1,5 @@
 """The time until which a plug delays a value."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime
 

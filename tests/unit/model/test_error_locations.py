@@ -1,7 +1,5 @@
 """The place of an error is the user's own line."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.model.calls.error_locations import location_of

@@ -1,7 +1,5 @@
 """Paths into an input."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """Which attributes the constructors of messages pass on, and the formats that earlier releases read."""
 
-from __future__ import annotations
-
 import ast
 import json
 from pathlib import Path

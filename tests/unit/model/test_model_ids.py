@@ -1,7 +1,5 @@
 """Identities: later ones sort later, repeats are recognised, outputs lie beside what made them."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.base import clock

@@ -1,7 +1,5 @@
 """Tags as senders give them, and their limits."""
 
-from __future__ import annotations
-
 from decimal import Decimal
 from uuid import UUID
 

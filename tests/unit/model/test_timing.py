@@ -1,7 +1,5 @@
 """The steps of a call: they follow each other, and add up to the whole."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

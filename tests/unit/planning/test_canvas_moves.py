@@ -1,7 +1,5 @@
 """What happens next on a canvas: moves, place by place."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable
 

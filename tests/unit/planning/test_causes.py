@@ -1,7 +1,5 @@
 """What failed calls have in common: planted causes are found, and chance is not reported."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from math import comb, exp
 from random import Random

@@ -1,7 +1,5 @@
 """Differences between outputs, their totals, and what counts as a changed function."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Containers run only on agents that report an engine."""
 
-from __future__ import annotations
-
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.networks.container import Container
 from flowctl.planning.free_capacity import FreeCapacity

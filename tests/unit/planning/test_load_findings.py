@@ -1,7 +1,5 @@
 """What the workers of hosts use becomes findings about their agents."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.features.alerts.rules.alert_rules import DEFAULTS, sentence

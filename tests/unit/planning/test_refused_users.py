@@ -1,7 +1,5 @@
 """Placement on hosts that allow or require users."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Memory and GPUs that executors reserve: where they are placed, and why they are not."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Executors move, and copies shrink, so that a pending processor fits."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """With `calls_per_executor`, slots and reservations count processes, and concurrency counts calls."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The input of a call that ends without a worker, in its record and in the report to its error plug."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

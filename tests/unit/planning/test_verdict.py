@@ -1,7 +1,5 @@
 """The verdict on a canary, with simulated traffic: 50 runs a second, of which a tenth takes the new version."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The verdict on a canary agrees with the known faults of generated runs with several calls."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

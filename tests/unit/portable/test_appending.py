@@ -1,7 +1,5 @@
 """A call appends its lines once, wherever its process is killed."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

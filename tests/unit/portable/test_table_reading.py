@@ -1,7 +1,5 @@
 """CSV as spreadsheets save it and as people type it."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import itertools

@@ -1,7 +1,5 @@
 """Values as JSON with references: each type returns as it was, from a standard format."""
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -1,7 +1,5 @@
 """Joins that the editor makes, and arguments that no plug fills."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from flowctl.features.editor.rules.connections import add_plug

@@ -1,7 +1,5 @@
 """Defaults that depend on others."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.model.networks.limits import Scale

@@ -1,7 +1,5 @@
 """The key `canary` of processors."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import RecipeError

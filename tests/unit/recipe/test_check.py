@@ -1,7 +1,5 @@
 """What no single key can say."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import RecipeError

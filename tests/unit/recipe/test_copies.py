@@ -1,7 +1,5 @@
 """Copies of processors: their names, plugs and canvases."""
 
-from __future__ import annotations
-
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.naming import plug_name
 from flowctl.recipe.changes.copies import free_names, inner_plugs, with_copies

@@ -1,7 +1,5 @@
 """A plug from an entry of a network receives only what follows from that entry."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import RecipeError

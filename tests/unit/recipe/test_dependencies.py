@@ -1,7 +1,5 @@
 """Which tool reads the files of a project, and what is known before it runs."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

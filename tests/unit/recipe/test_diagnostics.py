@@ -1,7 +1,5 @@
 """Complaints and their places."""
 
-from __future__ import annotations
-
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.document import Position
 

@@ -1,7 +1,5 @@
 """Words of a document and the values they stand for."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.recipe.syntax.document import Listing, MappingNode, Position, Scalar, name_of, resolve

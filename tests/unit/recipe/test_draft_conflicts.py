@@ -1,7 +1,5 @@
 """Drafts whose network other users change: deleted sockets, and names that are in use."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 

@@ -1,7 +1,5 @@
 """Drafts that change the limits of a processor whose concurrency follows the load."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

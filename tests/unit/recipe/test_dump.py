@@ -1,7 +1,5 @@
 """The recipe that a network is written as."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """An edit has the same limits, and the same plugs of canvases, as a whole recipe."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 

@@ -1,7 +1,5 @@
 """Networks that are used as processors: keys of recipes, open sockets, copies and their plugs."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 

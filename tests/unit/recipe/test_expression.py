@@ -1,7 +1,5 @@
 """Canvases in one line."""
 
-from __future__ import annotations
-
 import doctest
 import re
 

@@ -1,7 +1,5 @@
 """What the text of a module shows of its functions."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.recipe.syntax.functions import SyntaxProblem, classes, functions, has_class

@@ -1,7 +1,5 @@
 """The words of other tools lead to keys that exist."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

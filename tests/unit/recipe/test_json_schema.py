@@ -1,7 +1,5 @@
 """JSON Schemas: which can be used, and what is told of a value that does not fit."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

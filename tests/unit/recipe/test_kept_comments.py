@@ -1,7 +1,5 @@
 """Comments of recipes: which object they explain, and where an export writes them."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from flowctl.recipe.load.dump import dump

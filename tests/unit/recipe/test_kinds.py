@@ -1,7 +1,5 @@
 """Kinds as JSON Schema."""
 
-from __future__ import annotations
-
 from flowctl.recipe.syntax import scalars
 from flowctl.recipe.syntax.kinds import (
     Anything,

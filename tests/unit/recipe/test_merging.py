@@ -1,7 +1,5 @@
 """Later files refine earlier ones, and variables come from outside."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any

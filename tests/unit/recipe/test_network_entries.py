@@ -1,7 +1,5 @@
 """Networks that are used as processors: the sockets that values enter by, and what the graph shows for copies."""
 
-from __future__ import annotations
-
 from flowctl.features.editor.rules.plug_ends import PlugEnds
 from flowctl.features.monitoring.rules.folded_graphs import shown_names
 from flowctl.recipe.load.embedding import expand_networks

@@ -1,7 +1,5 @@
 """A network in which a processor has another name is valid and equal in everything else."""
 
-from __future__ import annotations
-
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.load.new_names import renamed_network, with_name
 from flowctl.recipe.load.parse import parse

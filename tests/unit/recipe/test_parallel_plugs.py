@@ -1,7 +1,5 @@
 """Several plugs between the same sockets, which code tells apart by their names."""
 
-from __future__ import annotations
-
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.changes.diff import diff
 from flowctl.recipe.changes.renames import renames

@@ -1,7 +1,5 @@
 """From text to a network: what is read, what is left to defaults, what is refused at once."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """The plugs that the editor offers from and to a network that is used as a processor are those that recipes accept."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

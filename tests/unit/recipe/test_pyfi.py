@@ -1,7 +1,5 @@
 """Network descriptions for PYFI and the recipes that they become."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import RecipeError

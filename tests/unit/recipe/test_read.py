@@ -1,7 +1,5 @@
 """Reading by tables goes on after every mistake."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from flowctl.recipe.load.parse import compose

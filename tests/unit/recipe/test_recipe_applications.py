@@ -1,7 +1,5 @@
 """How a recipe refines the processors of an application."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """An entry of `beat_schedule` keeps its socket, and so the state of its schedule."""
 
-from __future__ import annotations
-
 import json
 from itertools import permutations
 

@@ -1,7 +1,5 @@
 """Processors that are pipelines, parallels, funnels and segments, as recipes write them."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import RecipeError

@@ -1,7 +1,5 @@
 """`container` of a processor: its forms, what replaces executors, and errors with their place."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 

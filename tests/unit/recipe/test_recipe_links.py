@@ -1,7 +1,5 @@
 """Plugs between networks in recipes."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import RecipeError

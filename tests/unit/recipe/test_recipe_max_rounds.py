@@ -1,7 +1,5 @@
 """The key `max_rounds` of a socket."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import RecipeError

@@ -1,7 +1,5 @@
 """What a recipe may say of routers, gates, data, schemas and sockets that wait for all."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`limit`, `fair` and `debounce` in recipes."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import RecipeError

@@ -1,7 +1,5 @@
 """The keys `at_most_once` and `hide_input` of a socket."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import RecipeError

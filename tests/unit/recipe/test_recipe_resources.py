@@ -1,7 +1,5 @@
 """`resources` of processors in recipes, and as options."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

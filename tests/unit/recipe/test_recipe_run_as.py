@@ -1,7 +1,5 @@
 """`run_as` of a recipe applies to processors with code that declare none."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 

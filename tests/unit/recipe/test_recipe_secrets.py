@@ -1,7 +1,5 @@
 """Environment variables of a recipe are texts, or refer to secrets."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.base import decoding

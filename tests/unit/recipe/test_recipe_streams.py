@@ -1,7 +1,5 @@
 """`stream` in recipes, and what it cannot be combined with."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import RecipeError

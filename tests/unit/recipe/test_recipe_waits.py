@@ -1,7 +1,5 @@
 """Delays of plugs, and joins by a field, in recipes."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import RecipeError

@@ -1,7 +1,5 @@
 """The key `webhook` of sockets."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import RecipeError

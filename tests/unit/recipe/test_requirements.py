@@ -1,7 +1,5 @@
 """Recipes refuse the requirements that installers refuse."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

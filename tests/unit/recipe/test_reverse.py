@@ -1,7 +1,5 @@
 """Taking changes back where there is much else."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

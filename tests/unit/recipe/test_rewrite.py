@@ -1,7 +1,5 @@
 """Changes to the text of a recipe: what differs is changed, comments and everything else stay."""
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Callable
 from typing import Any

@@ -1,7 +1,5 @@
 """Recipes with mixed or rare line ends keep them when they are changed."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Texts that git and pip could take for options or programs."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.recipe.syntax.safe_arguments import (

@@ -1,7 +1,5 @@
 """Single words: what they take and what they refuse."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.recipe.syntax import scalars

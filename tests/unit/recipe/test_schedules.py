@@ -1,7 +1,5 @@
 """Times at which sockets are called."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.model.networks.cron import NICKNAMES

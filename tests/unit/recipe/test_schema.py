@@ -1,7 +1,5 @@
 """The JSON Schema of recipes and the parser read by the same tables."""
 
-from __future__ import annotations
-
 import json
 
 import jsonschema_rs

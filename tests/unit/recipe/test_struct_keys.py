@@ -1,7 +1,5 @@
 """A field that a struct declares has a recipe key, in every direction."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 from typing import Annotated, Any
 

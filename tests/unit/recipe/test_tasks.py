@@ -1,7 +1,5 @@
 """Functions and arguments that the code does not have."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import RecipeError

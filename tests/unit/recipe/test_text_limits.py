@@ -1,7 +1,5 @@
 """A short text cannot stand for a huge one, in any reader of YAML."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

@@ -1,7 +1,5 @@
 """Durations, sizes and rates."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.recipe.syntax.units import (

@@ -1,7 +1,5 @@
 """Settings that can give a wrong result or status: their keys, and the warnings about them."""
 
-from __future__ import annotations
-
 import msgspec
 import pytest
 

@@ -1,7 +1,5 @@
 """Validating only what an edit changed has the same result as reading the whole recipe."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

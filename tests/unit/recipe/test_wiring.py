@@ -1,7 +1,5 @@
 """Plugs that make no sense together."""
 
-from __future__ import annotations
-
 from flowctl.model.networks.flow import (
     NetworkSpec,
     PlugSpec,

@@ -1,7 +1,5 @@
 """The scheduler updates copies of networks that a change left out."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 

@@ -1,7 +1,5 @@
 """A leader without requests of accounts hardly asks the database for them."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.base.config.settings import Settings

@@ -1,7 +1,5 @@
 """Messages that arrive under the former name of a processor, such as steps of canvases that are under way."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from flowctl.model.calls.messages import Message, Outgoing

@@ -1,7 +1,5 @@
 """An idle app with many tasks causes few requests, and changes of its queues are still noticed."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Any

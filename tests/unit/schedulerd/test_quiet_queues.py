@@ -1,7 +1,5 @@
 """The empty queues of processors without calls are checked in turns, all others every time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any
 

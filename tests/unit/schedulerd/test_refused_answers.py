@@ -1,7 +1,5 @@
 """The log of a scheduler says why an account gets no answer."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import SchemaMismatch

@@ -1,7 +1,5 @@
 """While a large fleet rests, the leader's jobs skip their work, and still notice each change."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import Any

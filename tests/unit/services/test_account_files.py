@@ -1,7 +1,5 @@
 """An account file is all that another machine needs."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A change has the same effect, warnings and notes through the command line, the client and the cockpit."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Callable, Iterator
 from io import StringIO

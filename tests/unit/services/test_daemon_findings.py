@@ -1,7 +1,5 @@
 """What `status`, `doctor` and the listings show about standbys, hosts and releases."""
 
-from __future__ import annotations
-
 import pytest
 
 import flowctl

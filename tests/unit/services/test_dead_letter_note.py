@@ -1,7 +1,5 @@
 """The page of `status` names the next command if there are dead letters."""
 
-from __future__ import annotations
-
 from flowctl.broker.base import QueueSpec
 from flowctl.features.monitoring.services import status
 from flowctl.services.control import Control

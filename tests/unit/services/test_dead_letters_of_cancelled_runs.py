@@ -1,7 +1,5 @@
 """Dead letters of cancelled calls and runs stay where they are: workers would drop them."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl import LocalFlow, parallel

@@ -1,7 +1,5 @@
 """The unset fields of a model after a user has edited the input of a call."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

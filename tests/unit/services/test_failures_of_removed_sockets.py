@@ -1,7 +1,5 @@
 """Failures of a removed socket can be deleted, and do not prevent the retry of others."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import NotFound

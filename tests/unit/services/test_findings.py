@@ -1,7 +1,5 @@
 """`status`, `why`, `doctor`, alerts and the cockpit show a problem in the same words."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 from pathlib import Path

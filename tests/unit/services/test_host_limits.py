@@ -1,7 +1,5 @@
 """Which CPUs and how much memory a process in a container may use."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

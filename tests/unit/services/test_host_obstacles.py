@@ -1,7 +1,5 @@
 """`status` and the cockpit name agents that report, but cannot work."""
 
-from __future__ import annotations
-
 import shutil
 
 import pytest

@@ -1,7 +1,5 @@
 """Requests of accounts for queues end truthfully when the scheduler that carries them out does not."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any

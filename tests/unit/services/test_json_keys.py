@@ -1,7 +1,5 @@
 """Repeated keys in JSON are refused with the places of both."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import InvalidInput

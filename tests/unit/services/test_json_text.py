@@ -1,7 +1,5 @@
 """JSON as people type and save it: read exactly, or refused with the cause."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import InvalidInput

@@ -1,7 +1,5 @@
 """Processors made from an older version of a library entry are named in the overviews."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Lines of logs: in the order in which they were printed, as plain text, under the name of a socket."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime, timedelta
 

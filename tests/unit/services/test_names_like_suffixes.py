@@ -1,7 +1,5 @@
 """Processors, tasks and plugs may have names like the suffixes of derived queues."""
 
-from __future__ import annotations
-
 from contextlib import closing
 
 import pytest

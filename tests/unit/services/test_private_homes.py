@@ -1,7 +1,5 @@
 """The temporary home of a killed process does not stay."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

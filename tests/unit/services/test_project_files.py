@@ -1,7 +1,5 @@
 """Which files of a project are uploaded."""
 
-from __future__ import annotations
-
 import gzip
 import os
 import sqlite3

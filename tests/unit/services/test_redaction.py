@@ -1,7 +1,5 @@
 """Secrets are recognized by their values and by what surrounds them."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

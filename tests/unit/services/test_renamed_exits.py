@@ -1,7 +1,5 @@
 """A call of a network that is used as a processor gets its result, although the network is renamed meanwhile."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 

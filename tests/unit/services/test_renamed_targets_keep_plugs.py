@@ -1,7 +1,5 @@
 """A plug keeps its name and queue when its target is renamed, because functions send by that name."""
 
-from __future__ import annotations
-
 from flowctl.recipe.load.dump import dump
 from flowctl.recipe.load.parse import parse
 from flowctl.services.control import Control

@@ -1,7 +1,5 @@
 """Renaming what other networks use is one change, with an entry in the history of each network."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

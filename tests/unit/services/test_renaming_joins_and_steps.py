@@ -1,7 +1,5 @@
 """Values of joins by plug keep their partners, and canvases call the sockets of their own network."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.model.calls.joining import Arrival, Slot

@@ -1,7 +1,5 @@
 """Calls to a network whose name only ends like that of the renamed one."""
 
-from __future__ import annotations
-
 from flowctl.recipe.load.canvases import called_sockets
 from flowctl.services.control import Control
 from flowctl.services.networks import recipe_reading, recipes, renaming

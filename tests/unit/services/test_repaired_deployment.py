@@ -1,7 +1,5 @@
 """A wait after a change that repairs a deployment ends when it serves."""
 
-from __future__ import annotations
-
 from msgspec import structs
 
 from flowctl.model.cluster.placement import Create

@@ -1,7 +1,5 @@
 """Failed calls are replayed, retried and removed under the present name of their socket."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.model.calls.messages import Failure, Payload

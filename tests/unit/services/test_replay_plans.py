@@ -1,7 +1,5 @@
 """Replays of everything that a version ran: what followed, what is skipped, and that nothing runs twice."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A retry of a failure that only reports others runs the failed steps once, and closes the reports."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

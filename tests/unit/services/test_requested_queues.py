@@ -1,7 +1,5 @@
 """Reading and moving messages through the scheduler, for accounts that may not do it at the broker."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A time without an offset is in the named time zone, or else in local time."""
 
-from __future__ import annotations
-
 import time
 
 import pytest

@@ -1,7 +1,5 @@
 """A sender refers only to stored values that it may read, and cannot claim what they contain."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

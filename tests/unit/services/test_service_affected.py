@@ -1,7 +1,5 @@
 """A plan counts the messages and calls of the processors that it removes or restarts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Where an application runs that is applied without a recipe, and what a copy of it would lose."""
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

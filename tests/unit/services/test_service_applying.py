@@ -1,7 +1,5 @@
 """What runs is what was applied: code is fixed by versions, and the state of operation is kept."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Whatever keeps messages waiting for longer than their turn is named in every view of their queue."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Sending: what is told as accepted is in the queue."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

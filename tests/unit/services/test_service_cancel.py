@@ -1,7 +1,5 @@
 """Cancelling calls and runs: by which IDs, what is promised, and what cannot be done with them afterwards."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The commit of a recipe's files, in the checkouts that people and CI jobs have."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

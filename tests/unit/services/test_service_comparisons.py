@@ -1,7 +1,5 @@
 """`plan --against` runs changed functions on recorded inputs, and leaves the cluster as it is."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Contexts are written into the file that a person keeps."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from flowctl.base.config.contexts import Context

@@ -1,7 +1,5 @@
 """Copies of processors and networks."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 

@@ -1,7 +1,5 @@
 """Finding the tasks of real Celery applications, and what their executors need."""
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

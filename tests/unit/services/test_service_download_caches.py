@@ -1,7 +1,5 @@
 """The caches of uv and pip: where builds keep them, and that they hide no new version."""
 
-from __future__ import annotations
-
 import os
 from datetime import timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An edit of a draft parses only code that is new."""
 
-from __future__ import annotations
-
 import ast
 from typing import Any
 

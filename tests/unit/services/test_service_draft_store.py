@@ -1,7 +1,5 @@
 """Drafts that several cockpits of one user have open."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

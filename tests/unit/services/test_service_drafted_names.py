@@ -1,7 +1,5 @@
 """Processors of a network are renamed in a draft, together with other edits."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Drafts are kept in files, applied as one change, and merged with the changes of other users."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

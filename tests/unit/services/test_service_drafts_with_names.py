@@ -1,7 +1,5 @@
 """Drafts that rename processors and make other changes: all of it, or nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace as with_values
 from pathlib import Path

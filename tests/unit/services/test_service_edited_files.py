@@ -1,7 +1,5 @@
 """Agents are asked which code files were edited; hosts may differ, and some do not answer."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

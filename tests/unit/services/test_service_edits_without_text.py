@@ -1,7 +1,5 @@
 """Changes by commands do not write a recipe as text to validate it."""
 
-from __future__ import annotations
-
 import pytest
 import yaml
 from msgspec import structs

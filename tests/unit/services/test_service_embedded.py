@@ -1,7 +1,5 @@
 """A network that is used as a processor: what its user can do with it, calls, and pictures."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Calls of a network that is used as a processor: their outcome is what leaves the network."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """What a status says agrees with what a wait found, whether or not the scheduler has looked since."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 

@@ -1,7 +1,5 @@
 """`flowctl gc` has the agents remove unused images and caches; other requests only list them."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

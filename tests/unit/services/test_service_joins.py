@@ -1,7 +1,5 @@
 """What a person sees of joins that wait."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Listings show what there is, whatever is newest."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from pathlib import Path
 

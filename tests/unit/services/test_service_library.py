@@ -1,7 +1,5 @@
 """The library: entries are saved, found, inserted under free names, and updated."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

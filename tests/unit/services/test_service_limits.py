@@ -1,7 +1,5 @@
 """Limits of applied networks: on a canvas, and shared between the ends of a plug."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 

@@ -1,7 +1,5 @@
 """Plugs between networks: who may add them, and what private runs do without them."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

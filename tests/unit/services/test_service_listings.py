@@ -1,7 +1,5 @@
 """Whole listings: every row once, in order, a page at a time, while others arrive."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 

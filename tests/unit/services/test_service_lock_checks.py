@@ -1,7 +1,5 @@
 """Plans warn if the real uv or Poetry calls the lock file of a project outdated."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

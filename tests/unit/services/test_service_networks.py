@@ -1,7 +1,5 @@
 """Deleting a network with what waits in it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

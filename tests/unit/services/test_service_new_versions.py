@@ -1,7 +1,5 @@
 """A wait after a change of a processor ends when the workers run its new version."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec import structs
 

@@ -1,7 +1,5 @@
 """Notes, groups and comments are kept by everything that reads and writes recipes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

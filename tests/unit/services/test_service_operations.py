@@ -1,7 +1,5 @@
 """The table of operations: each changes its object, and most can be undone."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Whatever stops the whole of a cluster is a problem on the page of `status`; what a person asked for is not."""
 
-from __future__ import annotations
-
 import sqlite3
 
 import pytest

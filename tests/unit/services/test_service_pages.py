@@ -1,7 +1,5 @@
 """Pages of charts are part of the recipe of a network, and stay right when it changes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

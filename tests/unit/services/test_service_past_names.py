@@ -1,7 +1,5 @@
 """The past graph of a network that was renamed since then: records keep the name of their time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 from pathlib import Path

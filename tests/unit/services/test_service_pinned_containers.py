@@ -1,7 +1,5 @@
 """A container cannot be pinned to an agent that would run its code outside of it."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import Refused

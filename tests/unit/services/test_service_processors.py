@@ -1,7 +1,5 @@
 """Scaling leaves a network that can be edited."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """uv, Poetry and pip install the dependencies of uploaded projects, from real indexes."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

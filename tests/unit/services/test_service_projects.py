@@ -1,7 +1,5 @@
 """Uploaded projects and env files, from the plan to the environment of an agent."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A call of which nothing is on record yet is found by its message, wherever that is."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 

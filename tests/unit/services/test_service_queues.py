@@ -1,7 +1,5 @@
 """What a person does to single messages, and to dead letters."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.model.calls.messages import Message

@@ -1,7 +1,5 @@
 """What a change reports is what it reached, not what it asked for."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

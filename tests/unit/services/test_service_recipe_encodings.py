@@ -1,7 +1,5 @@
 """Recipe files keep their encoding when a draft is saved in them."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

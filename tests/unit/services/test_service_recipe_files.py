@@ -1,7 +1,5 @@
 """Drafts written into recipe files, or as diffs of them."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A network that others need is not deleted, and keeps its messages."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """What waits in the queue of a plug that gets another name goes along, whatever else changes."""
 
-from __future__ import annotations
-
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec
 from flowctl.services.control import Control
 from flowctl.services.networks import recipe_reading, recipes

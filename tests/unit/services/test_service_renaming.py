@@ -1,7 +1,5 @@
 """What a new name of a processor or network keeps, and where it is refused."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import Conflict, InvalidInput, Refused

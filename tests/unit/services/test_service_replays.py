@@ -1,7 +1,5 @@
 """Which failures are meant: those that still wait for somebody."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 from functools import partial
 from typing import Any

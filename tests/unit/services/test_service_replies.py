@@ -1,7 +1,5 @@
 """Waiting: the answer that comes, the record where none comes, and who is not waiting any more."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import threading

@@ -1,7 +1,5 @@
 """What is too old goes, by the age that holds: a person's, else the scheduler's, else the default."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 
 import pytest

@@ -1,7 +1,5 @@
 """What a token permits: the same in a browser and over HTTP."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

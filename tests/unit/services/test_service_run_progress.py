@@ -1,7 +1,5 @@
 """When a run has ended: calls that are still queued have no record."""
 
-from __future__ import annotations
-
 import dataclasses
 
 import pytest

@@ -1,7 +1,5 @@
 """Saved plans are input like any other."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import RecipeError

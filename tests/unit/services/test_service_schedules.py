@@ -1,7 +1,5 @@
 """What a person may ask of a schedule."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The number of SQL statements that a change takes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager

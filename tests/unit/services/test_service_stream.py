@@ -1,7 +1,5 @@
 """Who listens to what is not there is told so."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

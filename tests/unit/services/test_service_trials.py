@@ -1,7 +1,5 @@
 """Trial runs return what each call did, end within limits, and leave the cluster as it is."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from pathlib import Path

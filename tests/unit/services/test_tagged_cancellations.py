@@ -1,7 +1,5 @@
 """A cancellation by tag names the other work that it would end, and can be limited to the tagged calls."""
 
-from __future__ import annotations
-
 import pytest
 
 from agentd.worker.call.sent_calls import Send, sent_calls

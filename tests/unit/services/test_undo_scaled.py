@@ -1,7 +1,5 @@
 """Changes of processors whose concurrency follows the load can be undone after it changed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A wait ends with the reason when its goal cannot be reached, and only then."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

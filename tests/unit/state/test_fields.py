@@ -1,7 +1,5 @@
 """Values become columns and come back as they were."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta, timezone
 
 from hypothesis import example, given

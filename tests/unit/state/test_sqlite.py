@@ -1,7 +1,5 @@
 """What a connection to the file is asked to do, and what it keeps of that."""
 
-from __future__ import annotations
-
 import sqlite3
 from typing import Any
 

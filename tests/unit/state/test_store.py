@@ -1,7 +1,5 @@
 """What a store costs before it is asked, and what it takes along when it is."""
 
-from __future__ import annotations
-
 import ast
 import json
 import os

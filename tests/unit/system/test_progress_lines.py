@@ -1,7 +1,5 @@
 """A state that changes all the time causes few lines."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

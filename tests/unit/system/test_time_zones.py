@@ -1,7 +1,5 @@
 """The time zone of one machine, as a process on another adopts it."""
 
-from __future__ import annotations
-
 import os
 import time
 import zoneinfo

@@ -1,7 +1,5 @@
 """The person who decides sees each short field, each omission, and each character."""
 
-from __future__ import annotations
-
 import json
 import sys
 

@@ -1,7 +1,5 @@
 """Charts have the size that was asked for, whatever the values, and show what they were given."""
 
-from __future__ import annotations
-
 import doctest
 from datetime import timedelta
 

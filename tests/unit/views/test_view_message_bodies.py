@@ -1,7 +1,5 @@
 """Bodies are shown as what they are, and never move a cursor."""
 
-from __future__ import annotations
-
 import doctest
 
 from hypothesis import given

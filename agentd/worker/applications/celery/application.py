@@ -1,7 +1,5 @@
 """A Celery application, as its worker sees it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from datetime import datetime
 from typing import Any, ClassVar

@@ -1,7 +1,5 @@
 """Keeps the arguments of a Celery task hidden in a retry, which Celery sends without `argsrepr`."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 import msgspec

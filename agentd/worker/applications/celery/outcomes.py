@@ -4,8 +4,6 @@ The worker itself sends two tasks: `CHORD_TASK` when a chord is complete, and `F
 call has ended without Celery, as by a crash, so that its errbacks still run.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 import msgspec

@@ -10,8 +10,6 @@ payload, then `END`. A message consists of a method frame, a header frame and it
 large or interleaved ones.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
@@ -219,7 +217,7 @@ def decode_delivery(data: bytes, at: int) -> Whole | bool:
         return _decode(data, at)
     except _Partial:
         return True
-    except (_NotDecodable, struct.error, IndexError):
+    except _NotDecodable, struct.error, IndexError:
         return False
 
 

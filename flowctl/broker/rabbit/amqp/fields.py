@@ -4,8 +4,6 @@ Values become plain Python objects. Unreadable properties make only their messag
 not affect the connection.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta

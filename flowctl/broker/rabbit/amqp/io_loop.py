@@ -4,8 +4,6 @@ Only the thread with the `LoopLock` may use the loop and its connections. While 
 events, other threads borrow the lock and send their messages themselves.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress

@@ -6,8 +6,6 @@ neither an unusual header nor a delivery to a cancelled consumer can get lost in
 costs a tenth of the CPU time.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Mapping
 from functools import partial

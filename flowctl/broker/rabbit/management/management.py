@@ -3,8 +3,6 @@
 See https://www.rabbitmq.com/docs/management.
 """
 
-from __future__ import annotations
-
 import ssl
 from collections.abc import Iterable
 from http import HTTPStatus

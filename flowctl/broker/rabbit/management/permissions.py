@@ -10,8 +10,6 @@ senders need the default exchange, and any name with a dot may be that of a plug
 is created later.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

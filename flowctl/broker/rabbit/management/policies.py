@@ -3,8 +3,6 @@
 See https://www.rabbitmq.com/docs/policies.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """`alerts`: active alerts, the alert rules, and the channels."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

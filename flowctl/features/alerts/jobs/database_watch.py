@@ -8,8 +8,6 @@ have read before: each waits `TURN` seconds longer than the one before it, which
 with the database. The end is reported once, because the database then decides by whom.
 """
 
-from __future__ import annotations
-
 import logging
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The listing and the details of alerts, and of their stored channels."""
 
-from __future__ import annotations
-
 from flowctl.features.alerts.services import alerts, stored_channels
 from flowctl.features.alerts.text import alerts as alert_views
 from flowctl.output.presenters.selection import Page, Selection

@@ -6,8 +6,6 @@ reading of None changes nothing and restarts the delays. The alert of a subject 
 such as a deleted object, is cleared.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from fnmatch import fnmatchcase
 

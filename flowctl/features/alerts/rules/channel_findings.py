@@ -1,7 +1,5 @@
 """Whether alerts would reach somebody, whichever scheduler leads."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from flowctl.base.text.formatting import first_of

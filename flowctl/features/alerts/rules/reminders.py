@@ -7,8 +7,6 @@ since. A higher reading causes a reminder, after a pause that grows: after a rem
 5 minutes, the next comes at 10 minutes at the earliest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 

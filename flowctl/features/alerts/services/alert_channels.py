@@ -5,8 +5,6 @@ Each such channel is configured by a URL; `channel_sources.py` finds the URLs.
 a `send` that raises an error.
 """
 
-from __future__ import annotations
-
 import socket
 from abc import ABC, abstractmethod
 from collections import deque

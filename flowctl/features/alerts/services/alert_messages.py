@@ -1,7 +1,5 @@
 """The message that reports a group of begins and ends of alerts to people. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime

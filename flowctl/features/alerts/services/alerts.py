@@ -1,7 +1,5 @@
 """Active alerts, the alert rules, which all schedulers share, and tests of the channels."""
 
-from __future__ import annotations
-
 from flowctl.errors import Malformed, Misconfigured, NotFound, TimedOut, Unavailable
 from flowctl.features.alerts.rules.alert_rules import FILE, NO_PROGRESS, rules_of
 from flowctl.model.addresses import address_prefix

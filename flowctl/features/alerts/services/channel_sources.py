@@ -1,7 +1,5 @@
 """The channels of a scheduler: those that the cluster stores, and those in its own settings."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 The URL of a channel is encrypted like the value of a secret.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 

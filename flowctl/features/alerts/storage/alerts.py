@@ -7,8 +7,6 @@ The `object` of that event is the name of the channel to notify, or empty for al
 leader, and locks the leader's lease. So changes become visible in the order of their IDs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from datetime import datetime
 

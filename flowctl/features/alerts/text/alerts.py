@@ -1,7 +1,5 @@
 """Tables of alerts, alert rules, channels and their tests."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """Active alerts; Enter opens the object of an alert."""
 
-from __future__ import annotations
-
 from flowctl.model.cluster.alerts import subject
 from flowctl.output.render.basics.listing import Row
 from flowctl.tui.core.listview import ListView

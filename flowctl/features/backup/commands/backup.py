@@ -1,7 +1,5 @@
 """`backup` and `recover`: the database with the messages in queues."""
 
-from __future__ import annotations
-
 import signal
 import sys
 from collections.abc import Iterator

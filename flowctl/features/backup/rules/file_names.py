@@ -1,7 +1,5 @@
 """The names of nightly backups, which contain their time, and when they expire."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from datetime import UTC, datetime

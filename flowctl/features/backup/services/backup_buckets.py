@@ -1,7 +1,5 @@
 """Nightly backups in an S3-compatible bucket."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from contextlib import contextmanager

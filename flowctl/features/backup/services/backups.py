@@ -12,8 +12,6 @@ recorded as running: the call ends, or after some minutes its worker stores the 
 database.
 """
 
-from __future__ import annotations
-
 import gzip
 import io
 import os

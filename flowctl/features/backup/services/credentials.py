@@ -4,8 +4,6 @@ Hosts have just the public part of that key. So whoever reads a backup, or the f
 that makes it, gets no key of the servers' authority.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import TypeVar
 

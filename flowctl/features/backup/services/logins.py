@@ -1,7 +1,5 @@
 """Reads and restores what lets accounts log in: the servers' digests of their passwords."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 

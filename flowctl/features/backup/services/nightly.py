@@ -1,7 +1,5 @@
 """One nightly backup: it is written, read again, recorded, and replaces the expired ones."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import suppress
 from datetime import datetime

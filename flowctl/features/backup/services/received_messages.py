@@ -11,8 +11,6 @@ in one of these states:
 A worker answers the present request before it receives its first message, so none ends unnoticed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from flowctl.base.text.formatting import plural

@@ -1,7 +1,5 @@
 """What a backup contains."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from flowctl.base.text.formatting import plural

@@ -1,7 +1,5 @@
 """`copy`: copy processors and networks."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """`edit`: edit a live object in $EDITOR, and review the plan before applying it."""
 
-from __future__ import annotations
-
 import sys
 from dataclasses import replace
 from typing import Annotated

@@ -1,7 +1,5 @@
 """`library`: processors and patterns to insert into networks."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -4,8 +4,6 @@ A plug to a processor that stands for a network is expanded to plugs at the copi
 Cycles and gathers are found on the expanded plugs, since only these have messages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 

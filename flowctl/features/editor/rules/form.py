@@ -9,8 +9,6 @@ is a `Setting`: it is put into the network's recipe (`form_document.py`), which 
 file, so forms and files have the same checks. `views/form.py` shows the fields.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any

@@ -6,8 +6,6 @@ has fixed keys, a `MapOf` keys that the author chooses, `Variants` is one of sev
 is replaced.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any

@@ -5,8 +5,6 @@ Lists and mappings need no brackets: `min: 1, max: 4` is a mapping. The `Kind` o
 `Forms.short` is a single value, and `Forms.long` a list or a mapping.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -4,8 +4,6 @@ They include the sockets of embedded networks. With `vat: {network: tax}`, a plu
 no messages itself: it is expanded to plugs at the copies of the processors of `tax`.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from msgspec import structs

@@ -1,7 +1,5 @@
 """Edit the file of a processor whose code is in a folder."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from flowctl.model.cluster.access import Right

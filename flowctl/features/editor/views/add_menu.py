@@ -3,8 +3,6 @@
 `NetworkEditor.attempt` runs an edit, unless changes are disabled, and shows its errors.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import chain, count

@@ -5,8 +5,6 @@ and `processor` the one that has its code. `recipe` opens the recipe of that pro
 while the keys edit a `Draft`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Compare a draft with the recorded calls of its network, as `flowctl plan --against 24h` does."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import timedelta
 from threading import Event

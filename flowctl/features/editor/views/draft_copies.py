@@ -1,7 +1,5 @@
 """Copy processors within a `Draft` of unapplied edits, or into the draft of another network."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

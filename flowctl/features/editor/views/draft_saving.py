@@ -1,7 +1,5 @@
 """Save a draft as a new recipe, in an existing recipe file, or as a diff of one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path

@@ -3,8 +3,6 @@
 Each has one line, with its help and errors in place, and a form for its parts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """The library: its entries, each with description, parameters and code."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any

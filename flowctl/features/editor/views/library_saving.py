@@ -1,7 +1,5 @@
 """Save processors of the graph, with the plugs between them, as an entry of the library."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

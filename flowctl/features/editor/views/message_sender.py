@@ -1,7 +1,5 @@
 """Send a message to the selected socket of the network in the graph."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -8,8 +8,6 @@ Applying a draft does not change the recipe file that the network was applied fr
 warned.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The list of plugs that can be added to a draft from the selected object."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 

@@ -5,8 +5,6 @@ choose among them, and `_put` edits the draft (see `network_editor.py`). With `a
 then asked to apply the draft.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Callable, Sequence
@@ -370,7 +368,7 @@ def _python_files(text: str) -> list[str]:
     before, slash, start = text.rpartition("/")
     try:
         files = sorted(expand(f"{before}{slash}" or ".").iterdir())
-    except (OSError, InvalidInput):
+    except OSError, InvalidInput:
         return []
     names = [f"{file.name}/" if file.is_dir() else file.name for file in files]
     fitting = [name for name in names if name.startswith(start) and name.endswith(("/", _ENDING))]

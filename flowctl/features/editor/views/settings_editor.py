@@ -3,8 +3,6 @@
 `rules/form.py` generates the fields of each form.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial

@@ -4,8 +4,6 @@ If the selected processor stands for another network, the menu has the sockets b
 that network (`rules/plug_ends.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 

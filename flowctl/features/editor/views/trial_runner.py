@@ -5,8 +5,6 @@ A `Trial` runs the network with the user's draft, and only reads from the cluste
 `cancelled`, which also identifies it, so that late results of an earlier run are ignored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass

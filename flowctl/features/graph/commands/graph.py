@@ -1,7 +1,5 @@
 """`graph`: draw a network as text, or export it to other formats."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import sys

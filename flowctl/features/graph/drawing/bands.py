@@ -5,8 +5,6 @@ two bands, so all cards are still read from left to right. Of several such lines
 turns last and returns lowest, which keeps them from crossing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise

@@ -4,8 +4,6 @@ Each processor or socket is drawn as a box, its card. `numbers` are the measurem
 (`monitoring/rules/live.py`); their `sides` are the old and the new version during a rollout.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import datetime
 from enum import StrEnum

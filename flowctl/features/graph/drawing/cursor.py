@@ -4,8 +4,6 @@ In the direction of reading, the cursor moves from a card to a line and to the c
 end; across it, to the next line of the same card, or to the next card.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from enum import IntEnum
 from itertools import pairwise

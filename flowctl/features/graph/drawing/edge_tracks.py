@@ -9,8 +9,6 @@ Lines can form a ring, such as 1 → 3 and 3 → 1, in which each would have to 
 One of them is then split into two bends that meet at a free position.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from heapq import heappop, heappush

@@ -1,7 +1,5 @@
 """Exports of a graph: Graphviz, Mermaid, JSON."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

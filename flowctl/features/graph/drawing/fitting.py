@@ -4,8 +4,6 @@
 first way that fits is taken, and then enlarged into the remaining space.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import takewhile
 from typing import NamedTuple

@@ -5,8 +5,6 @@ other card is between its cards, otherwise several with the same name. Rows and 
 for the frames in the finished layout: lines get longer, and nothing changes places.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple

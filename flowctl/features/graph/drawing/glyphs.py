@@ -1,7 +1,5 @@
 """Characters of a picture: box drawing, or plain ASCII of the same shape."""
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 

@@ -4,8 +4,6 @@ A picture reserves cells (a `Slot`) for each label. They show the numbers of the
 in a picture without numbers. A label has several texts, of which the first that fits is shown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import StrEnum
 

@@ -4,8 +4,6 @@ Vertices are numbers, edges are pairs of them. An edge that closes a cycle is la
 and keeps its arrow. No edge may lead from a vertex to itself: reversed, it would still be a cycle.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 

@@ -10,8 +10,6 @@ engines for pixels do not guarantee that a cell belongs to one line only, except
 a right angle; that labels have reserved space; and that the order of an earlier picture is kept.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from enum import StrEnum
 

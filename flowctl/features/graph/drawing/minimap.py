@@ -1,7 +1,5 @@
 """A miniature of a picture in braille dots, two by four dots per character."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from msgspec import Struct

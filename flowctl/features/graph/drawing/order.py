@@ -7,8 +7,6 @@ The barycentre of an item of the `Mesh` is the mean position of its neighbours i
 layer.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right, insort
 from collections.abc import Mapping
 

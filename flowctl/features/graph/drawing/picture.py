@@ -5,8 +5,6 @@ fills the slots from an `Overlay`, the measurements of one moment, so new number
 layout. Measurements appear only with `has_numbers`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from typing import NamedTuple

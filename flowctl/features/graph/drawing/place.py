@@ -9,8 +9,6 @@ position in a tightly packed layer, and is shifted from there. Shifts that never
 layer keep order and gaps; `fit` finds the best shifts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ Each vertex is drawn as a box (card), and each edge as a `Wire` that starts at a
 of the card (pin).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from functools import partial

@@ -1,7 +1,5 @@
 """Renders the layout of the text picture as SVG, cell for cell."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from html import escape
 

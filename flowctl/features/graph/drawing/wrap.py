@@ -4,8 +4,6 @@ A cut crosses only horizontal lines, and no card, corner, label or arrow. Both e
 have the same letter, so joining the rows at equal letters results in the original picture.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import chain
 

@@ -5,8 +5,6 @@ rates and failures from the recorded calls, and statuses from the events. What i
 unknown, not zero.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

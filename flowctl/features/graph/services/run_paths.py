@@ -1,7 +1,5 @@
 """One run with its network: its calls, what it waits for, and the edges that it has passed."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 A `Draft` has the edits that are not applied yet. An `Item` is a box or a line of the picture.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 from typing import TypeVar

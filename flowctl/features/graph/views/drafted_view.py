@@ -5,8 +5,6 @@ replace the numbers on boxes and lines. `features/editor` edits and runs the dra
 `draft_changed` and `trial_changed`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any

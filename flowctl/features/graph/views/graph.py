@@ -5,8 +5,6 @@ user's draft, and `PanelledView` the panels below. This class reads the data, an
 under the cursor.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path

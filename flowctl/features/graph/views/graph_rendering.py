@@ -6,8 +6,6 @@ An `Item` is a box (card) or a line (wire), and the `Overlay` has their numbers.
 the part of the drawing that is on the screen.
 """
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -5,8 +5,6 @@ sets both, and the notes and highlights that `Scene` describes. The cursor is an
 the card (box) of a processor or socket. The visible part follows the cursor.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Mapping, Sequence
 

@@ -4,8 +4,6 @@ The layout changes only with the network, the size of the screen or the options,
 numbers. It starts from the order of the previous layout, so that objects keep their places.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import IntEnum

@@ -6,8 +6,6 @@ The cursor is on an `Item`: a line, or the card (box) of a processor or socket. 
 numbers (`sketch`) is made again only if the network, the size or an option changes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any

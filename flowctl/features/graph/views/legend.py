@@ -4,8 +4,6 @@ An `Item` is a line, or the box of a processor or socket. The key `n` goes to th
 which are recognised by their color. The view of the past shows the description in its heading.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from flowctl.base.text.formatting import one_line, printable

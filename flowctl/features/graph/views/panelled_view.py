@@ -4,8 +4,6 @@ The graph and each panel are tiles of a `Dashboard`; tiles in the same region ar
 places them and decides when they read. `selection_panels.py` has their contents.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """The graph of a network as it was at a past moment; nothing can be changed in it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta

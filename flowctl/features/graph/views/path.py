@@ -3,8 +3,6 @@
 A `Hop` is a processor, socket or plug that the run has passed, with its calls.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any

@@ -5,8 +5,6 @@ which reads their data in a thread (`tui/core/tile_reads.py`). `subject` is the 
 or plug whose calls belong to the selection. `panelled_view.py` places the panels.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Sequence
 from functools import lru_cache, partial

@@ -5,8 +5,6 @@ and empty ones are left out. `numbers` are the measurements of the selection. `l
 bottleneck of the network, and `sides` are the two versions during a rollout.
 """
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ of a processor or socket. A processor that stands for another network has one ca
 that network; `Trial.shown` maps their names to it.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 

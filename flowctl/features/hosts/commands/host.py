@@ -1,7 +1,5 @@
 """`host`: install, upgrade and remove flowctl on other hosts over SSH; change their passwords."""
 
-from __future__ import annotations
-
 import os
 import shlex
 from functools import partial

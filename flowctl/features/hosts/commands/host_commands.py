@@ -4,8 +4,6 @@
 `key`, `path` and `python`. An empty text means that the option was not given.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Annotated
 

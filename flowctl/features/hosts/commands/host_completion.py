@@ -1,7 +1,5 @@
 """Shell completion of hosts and their groups."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 import typer

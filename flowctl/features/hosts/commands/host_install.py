@@ -1,7 +1,5 @@
 """`host install`: from hosts with an SSH login to a running cluster, and changes of its hosts."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Messages of several hosts on stderr; on a terminal, a last line names those still busy."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 import threading

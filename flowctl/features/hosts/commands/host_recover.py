@@ -1,7 +1,5 @@
 """`host recover`: from a backup and the surviving hosts to a running cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`host upgrade`: bring a cluster to this release."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

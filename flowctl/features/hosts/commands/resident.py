@@ -4,8 +4,6 @@ The calling flowctl may be of another version, so the names of the commands and 
 stay.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -3,8 +3,6 @@
 Commas always join servers. A space does so only where the further names cannot be meant as hosts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import takewhile
 from typing import Any

@@ -1,7 +1,5 @@
 """`service`: manage the daemons as systemd services."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """What is left to do for clients whose URLs name the hosts of servers that were replaced. Pure."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 

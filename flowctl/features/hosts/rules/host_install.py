@@ -14,8 +14,6 @@ release is built beside the old one while the old workers continue:
 The name of a release consists of the version, a digest of its wheel, and a random suffix.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterator, Sequence
 from hashlib import sha256

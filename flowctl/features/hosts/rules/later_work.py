@@ -1,7 +1,5 @@
 """What the logs of surviving hosts show of the work that a backup does not contain. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from datetime import datetime

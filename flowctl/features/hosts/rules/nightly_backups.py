@@ -1,7 +1,5 @@
 """Chooses the host that makes the nightly backups, and where they are kept."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 
 from msgspec import Struct

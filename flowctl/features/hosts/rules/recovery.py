@@ -1,7 +1,5 @@
 """Decides what a recovery does with the host of the servers, and with the other hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from datetime import datetime
 from enum import Enum, auto

@@ -7,8 +7,6 @@ The configuration also has the owner's URLs for the command `flowctl` on the hos
 tasks can read them, so they are left out as soon as somebody else than the owner can deploy code.
 """
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from flowctl.base.text.formatting import first_of

@@ -5,8 +5,6 @@ reached each host. A file of 0.5.0 has the same format, and may have hosts that 
 lacks: these are added to it.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -233,5 +231,5 @@ def _change_file(settings: Settings, entries: Sequence[_Entry], *, gone: str = "
 def _read(settings: Settings) -> dict[str, list[_Entry]]:
     try:
         return decoding.decode((settings.paths.data / FILE).read_bytes(), dict[str, list[_Entry]])
-    except (OSError, msgspec.MsgspecError):
+    except OSError, msgspec.MsgspecError:
         return {}

@@ -1,7 +1,5 @@
 """What the database knows about a cluster, for the plan of an installation."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec import Struct

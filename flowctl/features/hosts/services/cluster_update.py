@@ -1,7 +1,5 @@
 """What an upgrade changes besides the release: the settings of members, and the backups."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 
 from flowctl.errors import FlowError

@@ -1,7 +1,5 @@
 """Forgets hosts from which flowctl cannot be removed, because they no longer exist or answer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Connects to a host as the owner of its installation: root, also through sudo, or the login."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Callable, Iterator

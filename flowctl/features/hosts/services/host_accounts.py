@@ -4,8 +4,6 @@ Tasks can read the URLs of their host's daemons, so these must not be those of t
 tables. Only a host stores the passwords of its accounts.
 """
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Callable, Collection, Iterable

@@ -4,8 +4,6 @@ The name of a copy is a digest of its content. So a new certificate changes the 
 and is tried, introduced and taken back like any other change of them.
 """
 
-from __future__ import annotations
-
 from hashlib import sha256
 from pathlib import Path
 

@@ -4,8 +4,6 @@ The earlier configuration stays on the host until the change is complete. So the
 a change was interrupted, and that workers may still have the old URLs.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import msgspec

@@ -9,8 +9,6 @@ This code runs from an installed release, so `sys.prefix` is the folder of that 
 of this folder is the installation; `rules/host_install.py` shows the files.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal
@@ -345,7 +343,7 @@ def read_config(file: Path) -> HostConfig | None:
     """Return the configuration in a file; None if it is missing or damaged."""
     try:
         return decoding.decode(file.read_bytes(), HostConfig)
-    except (OSError, msgspec.MsgspecError):
+    except OSError, msgspec.MsgspecError:
         return None
 
 

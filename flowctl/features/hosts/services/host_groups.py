@@ -4,8 +4,6 @@ A group is the hosts whose agents have a label, or a personal list in `hosts.tom
 configuration file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from flowctl.base.config import toml_source

@@ -6,8 +6,6 @@
 functions of `host_daemons.py` on the host.
 """
 
-from __future__ import annotations
-
 import queue
 import secrets
 import threading

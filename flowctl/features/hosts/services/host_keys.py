@@ -1,7 +1,5 @@
 """Finds the keys for secrets on the hosts of a cluster, for a user whose machine lacks some."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial

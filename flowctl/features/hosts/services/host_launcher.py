@@ -3,8 +3,6 @@
 These functions run on the host. `flowctl.base.config.installed_cluster` is the other side.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

@@ -7,8 +7,6 @@ Passwords are stored by login, such as `amqp://me@mq:5672`. `config` is the cont
 `config.json`.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Iterator

@@ -18,8 +18,6 @@ passwords of an interrupted one on this machine, and repeats all steps with them
 several passwords only while a change is incomplete.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager

@@ -1,7 +1,5 @@
 """Finds the Python for flowctl on a host; installs that of the distribution if there is none."""
 
-from __future__ import annotations
-
 from flowctl.errors import Refused
 from flowctl.features.hosts.rules.host_install import LEAST
 from flowctl.features.hosts.services.ssh import LONG, Shell

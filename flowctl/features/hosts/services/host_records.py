@@ -1,7 +1,5 @@
 """Adds what the database knows about hosts to what they have answered."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import timedelta

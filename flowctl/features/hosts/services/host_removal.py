@@ -1,7 +1,5 @@
 """Removes flowctl from a host, after its work has moved to other hosts."""
 
-from __future__ import annotations
-
 from flowctl.base.config.credentials import SECRET_KEYS, STORE
 from flowctl.errors import Refused
 from flowctl.features.hosts.rules import host_install as plans

@@ -1,7 +1,5 @@
 """Examines a host before an installation, and describes what that will change. Only reads."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 

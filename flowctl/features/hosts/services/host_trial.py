@@ -3,8 +3,6 @@
 It runs on the host, over SSH.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

@@ -5,8 +5,6 @@ with the command, however that ends, and needs no database. A command that finds
 releases all others before it waits, so that two commands never wait for each other.
 """
 
-from __future__ import annotations
-
 import subprocess
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping

@@ -14,8 +14,6 @@ The first failure ends the upgrade, so at most one host is ever without a workin
 finds out what is left to do, so an interrupted upgrade can be repeated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 

@@ -3,8 +3,6 @@
 Their files are copied, because the index or the folder from which they came may be gone.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -3,8 +3,6 @@
 Only then can the host return to it.
 """
 
-from __future__ import annotations
-
 from msgspec import Struct
 
 from flowctl.features.hosts.rules.host_install import answer

@@ -6,8 +6,6 @@ commands for a host share one connection, except on Windows. Fabric runs them an
 output.
 """
 
-from __future__ import annotations
-
 import os
 import queue
 import re

@@ -1,7 +1,5 @@
 """Subordinate user and group IDs, which podman needs to run containers without root."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Installs, inspects and removes the systemd units of the daemons."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

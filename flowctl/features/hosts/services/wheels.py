@@ -3,8 +3,6 @@
 Installations and checkouts give the same wheel, and the same files always give the same bytes.
 """
 
-from __future__ import annotations
-
 import hashlib
 import io
 import zipfile

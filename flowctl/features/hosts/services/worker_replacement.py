@@ -5,8 +5,6 @@ the new one. The request is in the database, so the agent completes it if the co
 interrupted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Sequence
 
 from flowctl.base.text.formatting import first_of, plural

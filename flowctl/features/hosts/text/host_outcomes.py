@@ -1,7 +1,5 @@
 """The tables of what the `host` commands have done."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from flowctl.output.render.basics.table import Field, attributes, build, short

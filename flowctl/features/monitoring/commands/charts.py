@@ -1,7 +1,5 @@
 """Prints the charts of an object or a page, as the cockpit draws them, or their values."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from collections.abc import Iterator, Sequence

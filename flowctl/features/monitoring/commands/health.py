@@ -1,7 +1,5 @@
 """`status`, `why` and `doctor`: health, causes of problems and remedies."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

@@ -1,7 +1,5 @@
 """`top`: current resource usage, once or live, and charts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Annotated

@@ -1,7 +1,5 @@
 """`tree`: objects and what they contain or what uses them, with current metrics."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

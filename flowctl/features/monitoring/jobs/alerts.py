@@ -4,8 +4,6 @@ The sentence of an active alert follows the finding about its object, which `flo
 too.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta

@@ -7,8 +7,6 @@ Each event lists the attempts in one commit of a worker, and a `Mark` is a posit
 The counter also passes the attempts to its `meters`, which read no events themselves.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from datetime import timedelta

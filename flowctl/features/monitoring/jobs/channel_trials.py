@@ -1,7 +1,5 @@
 """Carries out `flowctl alerts test`, with the settings, files and network of the scheduler."""
 
-from __future__ import annotations
-
 import logging
 import threading
 

@@ -9,8 +9,6 @@ one alert channel, such as a mail server. Writes with the `term` of a former lea
 `Conflict`.
 """
 
-from __future__ import annotations
-
 import logging
 import threading
 from collections.abc import Callable, Sequence

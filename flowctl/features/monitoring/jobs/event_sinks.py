@@ -1,7 +1,5 @@
 """The built-in adaptors: a file of JSON lines, and a webhook."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from io import FileIO

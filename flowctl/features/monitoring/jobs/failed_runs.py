@@ -1,7 +1,5 @@
 """Measures the runs that have failed without a dead letter, for the rule `failed-runs`."""
 
-from __future__ import annotations
-
 from math import inf
 
 from flowctl.features.alerts.rules.alerts import Subject

@@ -3,8 +3,6 @@
 `schedulerd/daemon.py` decides when each job runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime
 

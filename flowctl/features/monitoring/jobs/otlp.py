@@ -7,8 +7,6 @@ The ID of a span follows from that of its call, so a span that is sent twice is 
 the parent of each call is known without asking for it.
 """
 
-from __future__ import annotations
-
 import gzip
 import logging
 from collections.abc import Iterator, Mapping, Sequence

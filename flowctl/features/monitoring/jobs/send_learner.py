@@ -6,8 +6,6 @@ compositions report these pairs themselves (`planning/canvas_links.py`), as do t
 separate runs. The body of a chord of Celery follows from all parts of that chord.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Set
 from datetime import datetime

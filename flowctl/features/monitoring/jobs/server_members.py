@@ -1,7 +1,5 @@
 """Measures the members of the servers for alerts."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable, Iterator, Sequence
 from math import inf

@@ -7,8 +7,6 @@ example by a pause, never stall. Held calls wait in the database: for a limit (`
 an executor (`FAIR`).
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from datetime import datetime

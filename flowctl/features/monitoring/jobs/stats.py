@@ -7,8 +7,6 @@ desired concurrency. The sampler also runs the counter of calls, the meter of tr
 learner of sends.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime

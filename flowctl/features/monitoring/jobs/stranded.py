@@ -10,8 +10,6 @@ consumer. No client can read such a message, so there are only two signs of one:
 Both signs also appear for a moment while a message is on its way, so they count only if they last.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterator, Mapping
 from math import inf
@@ -153,7 +151,7 @@ class StrandedMeter:
         url = passwords.renew_url(settings.paths.passwords, settings.broker)
         try:
             return RabbitAccounts(url, accounts.configured_management(), THOROUGH).unacknowledged()
-        except (FlowError, DecodeError):
+        except FlowError, DecodeError:
             return {}
 
 

@@ -1,7 +1,5 @@
 """Turns the reports of workers into samples of each task, which outlast the workers."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime

@@ -7,8 +7,6 @@ since the previous one. Its `value` is the number of messages that left the queu
 `BY_VERSION`, it is the number of the version.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime, timedelta

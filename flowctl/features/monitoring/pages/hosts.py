@@ -1,7 +1,5 @@
 """The table of hosts, for `top` and the cockpit."""
 
-from __future__ import annotations
-
 from flowctl.features.monitoring.services import hosts, servers
 from flowctl.features.monitoring.text.hosts import host_table
 from flowctl.output.render.basics.table import Table

@@ -1,7 +1,5 @@
 """The table of tasks with their figures, for `flowctl top` and the cockpit."""
 
-from __future__ import annotations
-
 from flowctl.features.monitoring.services.task_loads import TaskMeter
 from flowctl.features.monitoring.text.top import task_loads
 from flowctl.output.render.basics.table import Table

@@ -1,7 +1,5 @@
 """`/metrics`: the metrics of the cluster in the text format of Prometheus."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from dataclasses import replace

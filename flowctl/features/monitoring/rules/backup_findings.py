@@ -1,7 +1,5 @@
 """The findings about the age and the place of backups. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 

@@ -6,8 +6,6 @@ processor delayed anything, and the concurrency which that rate keeps busy (the 
 of 2, so 200 a second are offered to `store`. At 0.1 s for each, the load of `store` is 20.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 

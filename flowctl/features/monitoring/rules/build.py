@@ -7,8 +7,6 @@ of an edge, as do a join by a field and the socket of an approval. The card of a
 stands for a network shows the name of that network.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Set
 from enum import StrEnum
 from types import MappingProxyType

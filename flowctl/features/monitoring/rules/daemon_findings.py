@@ -1,7 +1,5 @@
 """The findings about missing standbys, incomplete hosts and outdated workers. Pure."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """When the disk of the database will be full at its present growth."""
 
-from __future__ import annotations
-
 from flowctl.base.text.formatting import duration, size
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.retention import DAY

@@ -1,7 +1,5 @@
 """The findings about forks and memory limits that workers report of their executors. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from flowctl.base.text.formatting import duration, plural, size

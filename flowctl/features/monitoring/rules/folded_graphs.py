@@ -5,8 +5,6 @@ the recipe declares at `vat` is expanded to plugs at these copies. The picture s
 declared plug instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from msgspec import structs

@@ -1,7 +1,5 @@
 """Assigns the servers, the schedulers and the backups to the hosts of agents. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from msgspec import Struct, structs

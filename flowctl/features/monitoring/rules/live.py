@@ -1,7 +1,5 @@
 """Measurements of a running flow, for pictures and bottleneck analysis."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from itertools import zip_longest

@@ -1,7 +1,5 @@
 """Derives the members of the servers from what each has answered. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec.structs import replace

@@ -5,8 +5,6 @@ It is one if its consumer cannot make room until a person acts.
 A consumer that is only slow is healthy, however long its senders wait.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime
 

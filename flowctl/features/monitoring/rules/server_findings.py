@@ -1,7 +1,5 @@
 """The findings about the members of replicated servers. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from flowctl.base.text.formatting import first_of, plural, size

@@ -10,8 +10,6 @@ otherwise after `ALONE`. Without a long call, a processor stalls if calls wait a
 The text of a stall is stored in its alert, and `named_call` reads the ID of the call from there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime
 from math import inf

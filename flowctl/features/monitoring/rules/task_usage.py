@@ -1,7 +1,5 @@
 """The samples of the CPU time and memory of a task; their object is the queue of its socket."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple

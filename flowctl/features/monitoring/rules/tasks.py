@@ -1,7 +1,5 @@
 """The graph of an application: its sockets as tasks, with short names and what calls them."""
 
-from __future__ import annotations
-
 from msgspec import structs
 
 from flowctl.base.text.formatting import duration

@@ -4,8 +4,6 @@ To those of `flow_graphs`, this adds recent traffic and the work that waits for 
 an executor, such as a delay, a limit, a join or the end of a pause.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta

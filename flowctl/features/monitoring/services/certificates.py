@@ -4,8 +4,6 @@ Only certificates that are verified count: an expired one ends the connection. T
 are read with a TLS handshake, those of this client from their files.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
 import struct
@@ -118,7 +116,7 @@ def _of_file(owner: str, file: str) -> Iterator[Certificate]:
 
     try:
         certificate = load_pem_x509_certificate(Path(file).read_bytes())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return  # the connection reports it
     yield Certificate(f"client certificate for the {owner}", certificate.not_valid_after_utc)
 
@@ -152,5 +150,5 @@ def _of_server(
         if content:
             certificate = load_der_x509_certificate(content)
             yield Certificate(f"certificate of the {owner}", certificate.not_valid_after_utc)
-    except (OSError, ValueError):  # the connection reports the cause
+    except OSError, ValueError:  # the connection reports the cause
         yield _Unreachable(f"certificate of the {owner}")

@@ -1,7 +1,5 @@
 """The charts that belong together on a screen: those of an object, a network, or a page."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from functools import cache
 

@@ -4,8 +4,6 @@
 and words that alerts, waits or listings need too are in `planning/findings.py`.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress

@@ -4,8 +4,6 @@ There is one series for each existing object and alert, and a fixed number for e
 task: none for calls, runs or errors, whose number is unbounded.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate

@@ -1,7 +1,5 @@
 """The checks of the installation, which `flowctl doctor` runs before those of the cluster."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 import sys

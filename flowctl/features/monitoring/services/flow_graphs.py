@@ -8,8 +8,6 @@ An `InputRate` counts the recent calls of one socket that came over one plug and
 of the network. The `Overlay` has the numbers that are drawn on the graph.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

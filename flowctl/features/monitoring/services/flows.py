@@ -1,7 +1,5 @@
 """The health of each network in one row."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flowctl.errors import BrokerUnavailable

@@ -1,7 +1,5 @@
 """Hosts with their resources, workers, recent CPU usage and roles."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The findings about run-time schedules. Their cost does not grow with the number of schedules."""
 
-from __future__ import annotations
-
 import shlex
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ A level, such as the depth of a queue, is recorded when it changes and is valid 
 sample. Traffic is recorded as counts, which are added for each step of a chart.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta

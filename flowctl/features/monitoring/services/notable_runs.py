@@ -1,7 +1,5 @@
 """The runs that the overview shows: those that have failed or have not ended."""
 
-from __future__ import annotations
-
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.run_queries import OPEN, RunFilter
 from flowctl.model.calls.runs import RunStatus

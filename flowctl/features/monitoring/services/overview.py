@@ -1,7 +1,5 @@
 """The overview of the cluster in the cockpit: findings, then totals and their history."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from msgspec.structs import replace

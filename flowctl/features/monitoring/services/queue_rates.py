@@ -1,7 +1,5 @@
 """Queues with their depths, rates and the time until they are empty or full."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from operator import attrgetter
 

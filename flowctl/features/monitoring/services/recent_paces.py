@@ -5,8 +5,6 @@ of the scheduler, and so a few seconds old. Without samples, they are estimated 
 records.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
 

@@ -1,7 +1,5 @@
 """The current load of processors: their executors, resources and queues."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 

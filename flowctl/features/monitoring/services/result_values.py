@@ -1,7 +1,5 @@
 """The numbers that the calls of a processor returned or emitted, as charts."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterator
 from contextlib import suppress

@@ -7,8 +7,6 @@ with two calls on it for each call of its sender, it has twice the rate of that 
 All calls wait in the queue of the receiver, so an edge has a backlog only if no other leads there.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping
 from datetime import datetime, timedelta

@@ -4,8 +4,6 @@ The members are the hosts of a URL that lists several. Behind one address, they 
 that the primary knows, and the nodes that the management API of RabbitMQ reports.
 """
 
-from __future__ import annotations
-
 import socket
 import ssl
 import threading
@@ -110,7 +108,7 @@ def check_replicas(
     try:
         replicas = RabbitAccounts(url, management, timeout).replicas()
         own = queues.model_queue_names(control)
-    except (FlowError, DecodeError):
+    except FlowError, DecodeError:
         return []
     replicas = {queue: names for queue, names in replicas.items() if queue in own}
     return list(server_findings.of_replicas(replicas, [node.name for node in nodes]))
@@ -288,9 +286,9 @@ def _responds(hostname: str, port: int, timeout: float, with_handshake: bool) ->
             else:
                 plain.shutdown(socket.SHUT_WR)
                 plain.recv(1)
-    except (ssl.SSLError, ConnectionResetError):
+    except ssl.SSLError, ConnectionResetError:
         return True  # it has refused a client without a certificate
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return False
 
     return True

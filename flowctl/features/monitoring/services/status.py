@@ -1,7 +1,5 @@
 """The summary of `flowctl status`: totals, and the findings as problems and notes."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 
 from msgspec import Struct

@@ -1,7 +1,5 @@
 """The releases of servers and libraries that flowctl supports."""
 
-from __future__ import annotations
-
 import re
 
 from msgspec import Struct

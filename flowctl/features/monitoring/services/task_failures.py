@@ -5,8 +5,6 @@ attempts are counted from the samples of the scheduler, which are a few seconds 
 if too many have failed to read their records.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from datetime import datetime

@@ -5,8 +5,6 @@ durations, and the age of its oldest waiting call. For queues, that age is estim
 If they do not reach back far enough, the `Arrival` has `is_earlier`, and the age is a lower bound.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta

@@ -1,7 +1,5 @@
 """Trees of networks, hosts and single objects: their parts, or their upstream objects."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property

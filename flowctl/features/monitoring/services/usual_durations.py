@@ -1,7 +1,5 @@
 """How long the successful calls of a task have taken, by their records."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from flowctl.features.monitoring.rules import stalls

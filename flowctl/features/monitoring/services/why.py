@@ -3,8 +3,6 @@
 To those of `checks`, it adds what is too slow or too detailed for a whole cluster.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """The table of clusters, each with its last known state. Pure."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial

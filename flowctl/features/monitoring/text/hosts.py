@@ -1,7 +1,5 @@
 """The table of hosts with gauges of their CPU, memory and disk."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from datetime import datetime

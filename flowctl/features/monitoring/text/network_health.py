@@ -1,7 +1,5 @@
 """The table of networks with their health."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from flowctl.base.text.formatting import age

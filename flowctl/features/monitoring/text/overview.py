@@ -1,7 +1,5 @@
 """The panels of the overview as lines, each linked to its object. Pure."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

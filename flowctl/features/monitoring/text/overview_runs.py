@@ -1,7 +1,5 @@
 """The panel of runs in the overview. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """The table of queues with depth, rates, trend and the time until they are empty or full."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 from typing import Any

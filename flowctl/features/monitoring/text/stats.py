@@ -1,7 +1,5 @@
 """Several charts on one screen: their grid, titles and frames. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from math import ceil, log
 from typing import NamedTuple

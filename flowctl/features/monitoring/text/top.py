@@ -1,7 +1,5 @@
 """The tables of `flowctl top`: processors and tasks with their load."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 from typing import Any

@@ -4,8 +4,6 @@ A `TreeItem` is an object with its children. The shell shows them as a table wit
 as rows that can be collapsed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

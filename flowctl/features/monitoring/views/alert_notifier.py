@@ -4,8 +4,6 @@ Each read also renews `cockpit.denied`, the actions that the account of the user
 and the header's word for a network.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

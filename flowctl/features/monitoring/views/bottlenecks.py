@@ -1,7 +1,5 @@
 """The action that shows the bottleneck of a network in its graph."""
 
-from __future__ import annotations
-
 from flowctl.features.monitoring.rules.tasks import no_bottleneck
 from flowctl.features.monitoring.services import flow_graphs
 from flowctl.output.render.basics.tones import Tone

@@ -1,7 +1,5 @@
 """A dashboard that fills the screen with charts, of which one is selected."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Any

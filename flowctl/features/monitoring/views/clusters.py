@@ -3,8 +3,6 @@
 Each is read by separate threads, so one that does not respond does not delay the others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 

@@ -5,8 +5,6 @@ letters whose calls are not recorded; actions on it go to the queue instead of t
 Under a filter, a group consists of only the calls that match, also for its actions.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The list of networks with their health."""
 
-from __future__ import annotations
-
 from flowctl.features.monitoring.services import flows
 from flowctl.features.monitoring.text.network_health import flows as flows_view
 from flowctl.output.presenters import wording

@@ -1,7 +1,5 @@
 """The list of hosts with their resources; Enter opens the workers of a host."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flowctl.base.text.formatting import plural

@@ -3,8 +3,6 @@
 A row shows only the latest call of its group. So each call is tested as if it had its own row.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flowctl.model.calls.calls import Call

@@ -3,8 +3,6 @@
 Opened as `stats` for an object, the view has a further, first page with the charts of this object.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, NamedTuple

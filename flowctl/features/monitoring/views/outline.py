@@ -1,7 +1,5 @@
 """A widget with a list whose lines may be links; the cursor moves from link to link."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from textual import events

@@ -1,7 +1,5 @@
 """The overview of the cluster as a dashboard; each line links to its object."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """The list of queues with their depths and rates."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flowctl.base.text.formatting import plural

@@ -1,7 +1,5 @@
 """The panels below the lists of tasks, queues and hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from functools import partial
 

@@ -1,7 +1,5 @@
 """The table of tasks with their figures, those that cause trouble first."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

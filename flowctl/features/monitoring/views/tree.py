@@ -3,8 +3,6 @@
 The key of a row begins with that of its parent, which is how parents and children are found.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`report`: an archive for a colleague or maintainer, to find the cause of a problem."""
 
-from __future__ import annotations
-
 import os
 from datetime import timedelta
 from pathlib import Path

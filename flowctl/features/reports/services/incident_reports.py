@@ -5,8 +5,6 @@ Recipes and graphs are written from the cleaned copy of the database, so they co
 it does.
 """
 
-from __future__ import annotations
-
 import platform
 import re
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """Opens an incident report as a cluster that cannot be changed and whose clock is stopped."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -160,6 +158,6 @@ def _settings(settings: Settings, folder: Path) -> Settings:
 def _broker(folder: Path) -> Broker:
     try:
         rows = decoding.decode((folder / QUEUES).read_bytes(), list[QueueRow])
-    except (OSError, msgspec.MsgspecError):
+    except OSError, msgspec.MsgspecError:
         rows = []
     return cast("Broker", RecordedBroker(rows))

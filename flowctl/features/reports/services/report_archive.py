@@ -4,8 +4,6 @@ It may come from anybody. So it is checked as a whole before anything is written
 be written outside of the given folder.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import zipfile

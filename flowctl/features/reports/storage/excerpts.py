@@ -1,7 +1,5 @@
 """The newest rows of some tables, in the format of dumps, for incident reports."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, NamedTuple
 

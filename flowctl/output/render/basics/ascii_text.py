@@ -1,7 +1,5 @@
 """Drawings for terminals that have only ASCII."""
 
-from __future__ import annotations
-
 from flowctl.base.text.braille import PLAIN_DOTS
 
 _PLAINER = str.maketrans(

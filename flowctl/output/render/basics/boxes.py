@@ -3,8 +3,6 @@
 Pure. `lines.wrap_words` wraps text to the inside of a frame, which `inside` measures.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import cycle, zip_longest
 

@@ -3,8 +3,6 @@
 Pure. None is a missing measurement. Each release of a chart is marked on its time axis: `↑shop@7`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime, timedelta
 from itertools import product

@@ -4,8 +4,6 @@ A path such as `labels.zone` or `resources.load` selects a nested value, so ever
 can be a column.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Protocol
 

@@ -1,7 +1,5 @@
 """Matching lines with context lines before and after them, from a stream of lines. Pure."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import Generic, TypeVar

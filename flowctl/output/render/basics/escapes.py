@@ -1,7 +1,5 @@
 """JSON that is shown on a terminal."""
 
-from __future__ import annotations
-
 from flowctl.base.regex import lazy_compile
 
 _RAW = lazy_compile(r"[\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")

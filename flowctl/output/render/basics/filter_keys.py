@@ -1,7 +1,5 @@
 """What the key of a filter's term means in a listing: a column, a path, a label or a tag."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple

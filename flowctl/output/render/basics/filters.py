@@ -8,8 +8,6 @@ Quotes enclose a term with spaces. An invalid regular expression is searched lit
 unfinished one does not hide all rows. A term that the listing cannot apply matches no row.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from fnmatch import translate

@@ -1,7 +1,5 @@
 """Python code with tones."""
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 from flowctl.base.text.formatting import printable

@@ -1,7 +1,5 @@
 """The kinds of objects with their singular, plural and short names."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flowctl.errors import InvalidInput

@@ -10,8 +10,6 @@
 Columns are named by their key in `-o json`, or by a path into it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

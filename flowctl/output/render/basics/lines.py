@@ -6,8 +6,6 @@ A wide character takes two cells of the terminal, and its second cell has an emp
 (`text_width.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from itertools import compress, count, groupby, starmap, takewhile, zip_longest

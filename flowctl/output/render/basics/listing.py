@@ -7,8 +7,6 @@ object when the listing changes. If the screen is narrow, `fit` first cuts long 
 omits some: uninformative ones first, and those in `_FIRST` last.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property

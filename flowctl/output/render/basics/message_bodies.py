@@ -1,7 +1,5 @@
 """Formats message bodies: indented JSON, plain text, or a hex dump."""
 
-from __future__ import annotations
-
 import json
 
 import msgspec
@@ -97,5 +95,5 @@ def _indent_json(text: str) -> str:
     """Return JSON indented, its numbers and strings as they are written."""
     try:
         return msgspec.json.format(text, indent=2)
-    except (msgspec.MsgspecError, RecursionError):
+    except msgspec.MsgspecError, RecursionError:
         return text

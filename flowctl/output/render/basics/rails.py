@@ -1,7 +1,5 @@
 """The order of the rows of a tree, and the lines that connect them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Generic, NamedTuple, TypeVar

@@ -1,7 +1,5 @@
 """The mark of each release on a time axis: `↑shop@7`. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from datetime import datetime

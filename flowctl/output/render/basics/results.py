@@ -1,7 +1,5 @@
 """Formats results of calls: tables for rows, JSON for other values."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Filters a long listing before it is cut: reads its pages until enough rows match."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import TypeVar
 

@@ -4,8 +4,6 @@ A `Field` defines a column; its cell and its key in the JSON document come from 
 are only added to documents: `VERSION` changes when a key is removed or changes its meaning.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
 from itertools import repeat

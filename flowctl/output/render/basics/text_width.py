@@ -4,8 +4,6 @@ Pure. It must agree with the terminal: a wrong width shifts everything to the ri
 leaves old cells on the screen.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from unicodedata import combining, east_asian_width

@@ -6,8 +6,6 @@ Tones also decide which rows the cockpit shows as faults: those with a value who
 `WARN` (`is_fault`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import StrEnum
 from typing import Any

@@ -3,8 +3,6 @@
 A scalar that YAML could misread is written as JSON, which is valid YAML.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The latest calls and failures of an object, for a panel. Pure."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

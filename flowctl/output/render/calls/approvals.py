@@ -3,8 +3,6 @@
 A value of None is hidden: the account may not read payloads.
 """
 
-from __future__ import annotations
-
 import json
 import unicodedata
 from collections import Counter, defaultdict

@@ -1,7 +1,5 @@
 """The most frequent tags of waiting calls, as a table."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from msgspec.structs import replace

@@ -1,7 +1,5 @@
 """Tables and sheets of calls, runs, events and messages."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Iterable, Mapping, Sequence

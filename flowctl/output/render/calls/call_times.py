@@ -1,7 +1,5 @@
 """The steps of one call with their durations, as text."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flowctl.model.calls.timing import Step

@@ -1,7 +1,5 @@
 """The page of one call: failure, input, result, output and times."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 

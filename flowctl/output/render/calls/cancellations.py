@@ -1,7 +1,5 @@
 """The sentences that report the cancellation of a run or a call."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from flowctl.base.text.formatting import (

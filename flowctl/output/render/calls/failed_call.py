@@ -1,7 +1,5 @@
 """The traceback, the code and the input of a failed call, each for a panel. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from textwrap import dedent
 

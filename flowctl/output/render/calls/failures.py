@@ -4,8 +4,6 @@ An `Explanation` compares failed calls with the successful ones of their socket.
 that hold far more often for the failed ones (`model/calls/causes.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from types import MappingProxyType

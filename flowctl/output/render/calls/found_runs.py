@@ -3,8 +3,6 @@
 Each row names the calls of the run that have not finished, or the last call if the run is done.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from datetime import datetime

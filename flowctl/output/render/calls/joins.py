@@ -1,7 +1,5 @@
 """Tables of joins: their waiting values and missing arguments."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from functools import partial

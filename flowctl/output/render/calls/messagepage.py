@@ -1,7 +1,5 @@
 """The page of one queued message: the failure of a dead letter, the body and the properties."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Names the parts of a list by the field in which their inputs differ."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
@@ -67,7 +65,7 @@ def _fields(given: Value) -> dict[str, str]:
         return {}
     try:
         document = json.loads(with_descriptions(given).body)
-    except (ValueError, RecursionError):  # it was cut, or is no JSON
+    except ValueError, RecursionError:  # it was cut, or is no JSON
         return {"": one_line(pretty(given, most=4 * _LONGEST), _LONGEST)}
     fields: dict[str, str] = {}
     for key, value in _leaves(document):

@@ -3,8 +3,6 @@
 The cockpit shows these times on the boxes and lines of its graph.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@
 by socket, the calls that followed from the selected ones; `plan.calls` are those to repeat.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from flowctl.base.text.formatting import first_of, plural

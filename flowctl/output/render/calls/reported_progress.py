@@ -1,7 +1,5 @@
 """The progress that a call has reported, as text."""
 
-from __future__ import annotations
-
 import json
 
 from flowctl.base.text.formatting import one_line, printable

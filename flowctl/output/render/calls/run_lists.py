@@ -1,7 +1,5 @@
 """The table of runs, and the lines that summarize one of them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any

@@ -1,7 +1,5 @@
 """The words for the nodes of a run (`model/calls/run_nodes.py`): what each is, and where it is."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The tree of a run: each call below its parent, with its waiting and running times."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 

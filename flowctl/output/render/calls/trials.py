@@ -1,7 +1,5 @@
 """The calls of a run as a tree, each with its input, output, and result or traceback."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from flowctl.base.text.formatting import duration, printable

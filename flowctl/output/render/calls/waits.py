@@ -4,8 +4,6 @@ A row is a `Wait` (`model/calls/waits.py`). `Wait.groups` are the partitions wit
 oldest joins.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 

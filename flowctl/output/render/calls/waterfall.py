@@ -4,8 +4,6 @@ Pure. All rows share one time axis. The bar of a row spans all that follows from
 its deciding path (`model/calls/run_periods.py`) has spent the time on.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Tables of tokens and accounts."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Any

@@ -1,7 +1,5 @@
 """The table of events in the cockpit, with short times to leave space for the notes."""
 
-from __future__ import annotations
-
 import re
 from datetime import datetime
 from functools import partial

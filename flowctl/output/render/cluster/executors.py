@@ -1,7 +1,5 @@
 """The table of executors: the call that each one runs, where that is, and its memory."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """Tables and sheets of nodes, agents, schedulers, deployments and workers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from functools import partial

@@ -4,8 +4,6 @@ A `Finding` is the result of one check, with its remedy. The keys of the fields,
 those of `-o json`, so they must not change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 

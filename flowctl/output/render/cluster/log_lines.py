@@ -4,8 +4,6 @@ Pure. A `Book` buffers the newest lines in the order of time, a `LineFilter` sel
 ones, with or without context, and a `Style` formats them.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from bisect import bisect_left
@@ -269,7 +267,7 @@ def split_json(text: str) -> tuple[str, Any]:
     for begin in sorted(begins):
         try:
             value, end = json.JSONDecoder().raw_decode(text, begin)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             continue
         if value and not text[end:].strip():
             return text[:begin], value

@@ -1,7 +1,5 @@
 """The tables of records that retention removes, and of the stores of large values."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 

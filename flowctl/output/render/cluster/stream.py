@@ -5,8 +5,6 @@ call, and `name` is the call's ID. With `status` an attempt has ended, and with 
 has emitted something. Other events change the state of an object, and may have a `note`.
 """
 
-from __future__ import annotations
-
 import json
 from datetime import datetime
 from typing import Any

@@ -5,8 +5,6 @@ queue that loses its consumer, and `affected` the work of the processors that ar
 restarted.
 """
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any

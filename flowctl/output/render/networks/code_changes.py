@@ -1,7 +1,5 @@
 """The changes between two versions as a unified diff: first the recipe, and then the files."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace

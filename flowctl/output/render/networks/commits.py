@@ -1,7 +1,5 @@
 """The commits of a git source, and which of them run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """The report of `flowctl plan --against`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from flowctl.base.text.formatting import clock_time, duration, first_of, plural, printable

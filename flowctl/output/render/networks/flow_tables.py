@@ -4,8 +4,6 @@ A `Table` lists objects, with a `Field` for each column; `wide` fields appear on
 `Sheet` shows one object: its fields as properties, then tables of related objects, then long texts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from functools import partial

@@ -1,7 +1,5 @@
 """The table of functions that a socket may run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from datetime import datetime
 

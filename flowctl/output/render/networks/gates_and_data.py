@@ -4,8 +4,6 @@ A gate holds its messages while it is closed. A data processor sends named objec
 a function.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from flowctl.output.render.basics.table import Field, attributes, build

@@ -5,8 +5,6 @@ change moved between queues) must not change, nor the texts of `undo_status`. Pe
 `_UNDO` instead.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from functools import partial
 from typing import Any

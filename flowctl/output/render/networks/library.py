@@ -1,7 +1,5 @@
 """Library entries: a table, and everything about one entry."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 from typing import Any

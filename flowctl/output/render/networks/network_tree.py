@@ -1,7 +1,5 @@
 """A network as an indented tree of its hosts, processors, sockets and plugs."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from flowctl.model.networks.flow import (

@@ -4,8 +4,6 @@ The new version gets a share of the runs until it is promoted or withdrawn. `pre
 version of each processor in the rollout.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 from operator import attrgetter

@@ -1,7 +1,5 @@
 """The table of schedules with their last and next calls."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from functools import partial
 from typing import Any

@@ -1,7 +1,5 @@
 """Versions of networks: a table, and everything about one version."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 

@@ -1,7 +1,5 @@
 """Drafts in the graph while other people, or other cockpits of the same user, change things."""
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Drafts of networks that a recipe file manages: renamed processors, and edits saved in the file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """What the graph does for people who build their first flow: joins, warnings, names, undo and messages."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """What the graph says about changes elsewhere: the recipe file of a network, and changes of other users."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Each key in a draft computes only what it changes; the picture is the same as one that is drawn anew."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Processors are saved from the graph to the library."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.features.graph.drawing.cursor import Item

@@ -1,7 +1,5 @@
 """The list of plugs in the graph, for a network that is used as a processor."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.features.graph.drawing.cursor import Item

@@ -1,7 +1,5 @@
 """An application opens as the graph of its tasks, each with its own figures."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A network that is used as a processor, in the graph of the cockpit."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.features.graph.drawing.cursor import Item

@@ -1,7 +1,5 @@
 """Sends between tasks in the graph of the cockpit."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.screen import shop

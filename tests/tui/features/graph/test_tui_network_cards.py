@@ -1,7 +1,5 @@
 """Cards that stand for networks: their entries can be tried and sent to, and trials mark them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

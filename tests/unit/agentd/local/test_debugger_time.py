@@ -1,7 +1,5 @@
 """Time at the prompt of pdb counts for no limit of a local run; all other time does."""
 
-from __future__ import annotations
-
 import io
 import pdb
 import sys

@@ -1,7 +1,5 @@
 """Local flows treat the failures of every kind of function as executors do."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Local runs interrupt calls as workers do, and show the code of the right processor."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The rules that a call passes between its arrival and its start."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any

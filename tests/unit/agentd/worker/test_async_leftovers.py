@@ -1,7 +1,5 @@
 """Tasks of a failed async call do not continue in later calls of a real executor; background tasks do."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """How a worker with one slot fetches and starts the calls of batches, beside those of other tasks."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 from unittest.mock import Mock

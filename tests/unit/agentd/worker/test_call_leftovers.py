@@ -1,7 +1,5 @@
 """In a shared executor, no program or thread of an interrupted call runs beside its retry."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The life cycle of a call in its worker."""
 
-from __future__ import annotations
-
 import pytest
 
 from agentd.worker.call.active_call import TRANSITIONS, CallState

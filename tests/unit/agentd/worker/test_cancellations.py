@@ -1,7 +1,5 @@
 """A worker ends the cancelled calls that it holds, and knows when it holds none any more."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

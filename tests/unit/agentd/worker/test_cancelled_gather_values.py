@@ -1,7 +1,5 @@
 """A gather does not wait for a value that was cancelled in its queue."""
 
-from __future__ import annotations
-
 from agentd.worker.call.routing import route_outcome
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.messages import Gather

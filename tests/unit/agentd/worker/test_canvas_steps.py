@@ -1,7 +1,5 @@
 """What is committed of steps of canvases, and of canvases that are processors."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from typing import Any

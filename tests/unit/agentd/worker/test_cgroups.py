@@ -1,7 +1,5 @@
 """Executors whose memory the kernel limits; a folder stands for the control groups."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

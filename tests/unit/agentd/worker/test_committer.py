@@ -1,7 +1,5 @@
 """Outcomes that nobody waits for are committed together."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from queue import Empty, SimpleQueue
 from threading import Event

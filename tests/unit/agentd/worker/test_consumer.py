@@ -1,7 +1,5 @@
 """The subscriptions of a worker, and when it acknowledges."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Any

@@ -1,7 +1,5 @@
 """GPUs of executors in containers: the devices that the engine is told, and the variables of the code."""
 
-from __future__ import annotations
-
 import json
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """No part of a secret is shown where long output and long errors are cut."""
 
-from __future__ import annotations
-
 import json
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """Which waits for full queues depend on their own senders."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

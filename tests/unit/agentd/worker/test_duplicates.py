@@ -1,7 +1,5 @@
 """Which of the deliveries of one message runs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace

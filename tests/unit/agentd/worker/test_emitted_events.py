@@ -1,7 +1,5 @@
 """What calls tell on channels: kept in order, bounded, and counted where there is no room."""
 
-from __future__ import annotations
-
 import json
 
 from agentd.worker.call.emitted_events import MAX_EVENTS, EmittedEvents, emission

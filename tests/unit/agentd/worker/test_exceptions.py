@@ -1,7 +1,5 @@
 """`retry.on` covers what `except` would catch."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Executors that reserve GPUs, as a worker starts and replaces them."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A real executor with calls that lie behind one that hangs."""
 
-from __future__ import annotations
-
 import errno
 import json
 import subprocess

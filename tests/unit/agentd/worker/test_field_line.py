@@ -1,7 +1,5 @@
 """Calls keep their order while the fields of their stored values are read."""
 
-from __future__ import annotations
-
 import json
 
 from agentd.worker.call.active_call import ActiveCall, CallState

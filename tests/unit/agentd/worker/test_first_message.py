@@ -1,7 +1,5 @@
 """What a worker leaves out, or has done before, when a message waits for it."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Plugs between networks: by which names functions send over them, and what failures become."""
 
-from __future__ import annotations
-
 import socket
 from dataclasses import replace
 from datetime import timedelta

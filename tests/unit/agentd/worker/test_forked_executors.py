@@ -1,7 +1,5 @@
 """`fork_executors` and `replace_after`, with real processes."""
 
-from __future__ import annotations
-
 import os
 import signal
 import time

@@ -1,7 +1,5 @@
 """Every kind of function fails, times out and is cancelled alike, in real executors."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

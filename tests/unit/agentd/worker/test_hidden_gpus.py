@@ -1,7 +1,5 @@
 """Which executors see the GPUs of their host while others reserve some."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A worker without calls ends only if its agent starts another one for the next message."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from agentd.execution.identity import Identity

@@ -1,7 +1,5 @@
 """The event loop of a real executor runs between calls."""
 
-from __future__ import annotations
-
 import json
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Output while no call runs is logged, without secrets."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

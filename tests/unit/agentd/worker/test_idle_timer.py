@@ -1,7 +1,5 @@
 """When a worker ends because it has no calls."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

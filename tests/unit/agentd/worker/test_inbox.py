@@ -1,7 +1,5 @@
 """Other threads run their work themselves only while the main thread waits."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from threading import Thread, current_thread
 

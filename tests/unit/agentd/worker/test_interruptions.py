@@ -1,7 +1,5 @@
 """Timeouts and cancellations are raised in the function of a real executor."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A worker with many new tasks starts before the queues for their dead letters exist."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from types import SimpleNamespace
 

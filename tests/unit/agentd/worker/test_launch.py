@@ -1,7 +1,5 @@
 """Starting executors with clean hands, and ending them with all they left."""
 
-from __future__ import annotations
-
 import os
 import select
 import sys

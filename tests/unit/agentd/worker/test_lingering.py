@@ -1,7 +1,5 @@
 """Outcomes under steady load share their commits, and nobody waits for that in vain for long."""
 
-from __future__ import annotations
-
 import dataclasses
 import random
 from collections.abc import Iterable

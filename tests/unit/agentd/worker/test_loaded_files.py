@@ -1,7 +1,5 @@
 """Executors of one worker that started before and after an edit."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace

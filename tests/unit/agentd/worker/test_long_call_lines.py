@@ -1,7 +1,5 @@
 """A worker reports its long calls, and real executors report the lines at which they are."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """`calls_per_executor` with real executors: each call has its own output, outcome and interruption."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """No piece of a secret is printed, however its text arrives."""
 
-from __future__ import annotations
-
 import json
 import traceback
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """`memory` limits what executors use: not what they reserve, nor what only one of them does."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A worker whose new queues no scheduler declares still loads its code and ends cancelled calls."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Real executors that are stopped end as Python does."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Executors of another user: real processes, which need root."""
 
-from __future__ import annotations
-
 import json
 import os
 import pwd
@@ -50,7 +48,7 @@ def reachable_python(user: OsUser) -> str:
     for python in (str(getattr(sys, "_base_executable", sys.executable)), "/usr/bin/python3"):
         try:
             check_access(user, [python])
-        except (Denied, OSError):
+        except Denied, OSError:
             continue
         return python
     pytest.skip("no interpreter outside of home directories")

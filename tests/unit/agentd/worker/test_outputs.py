@@ -1,7 +1,5 @@
 """What becomes of outputs that the broker does not take at once."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 from concurrent.futures import Future

@@ -1,7 +1,5 @@
 """Who may begin a call: the executor and the worker reach for the same permits."""
 
-from __future__ import annotations
-
 import os
 import threading
 from collections import Counter

@@ -1,7 +1,5 @@
 """How many calls a worker holds, with generated traffic on a simulated clock."""
 
-from __future__ import annotations
-
 import heapq
 from collections import Counter, deque
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """What is committed for the failures of calls with `at_most_once` or `hide_input`."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

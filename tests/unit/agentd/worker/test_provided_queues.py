@@ -1,7 +1,5 @@
 """Workers declare their queues, or wait for the scheduler if their account may not."""
 
-from __future__ import annotations
-
 import pytest
 
 from agentd.worker.assignment_watcher import provide_queues

@@ -1,7 +1,5 @@
 """Functions send by the name of a target, also after it was renamed."""
 
-from __future__ import annotations
-
 import socket
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Who is told what a call came to."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from agentd.worker.call.active_call import ActiveCall

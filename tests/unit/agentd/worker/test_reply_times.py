@@ -1,7 +1,5 @@
 """The times of a call in its reply, for senders that request them."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from msgspec.structs import replace

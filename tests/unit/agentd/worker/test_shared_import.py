@@ -1,7 +1,5 @@
 """Which executors may share an import, and the end of a fork for beat."""
 
-from __future__ import annotations
-
 import signal
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """In a shared executor, an interrupted call does not harm the calls that use its programs."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Calls in short frames, and outcomes that are collected, with a real executor."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import closing

@@ -1,7 +1,5 @@
 """The start of a call that came back often is recorded first; one that ends every worker is given up."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from concurrent.futures import Future
 from queue import SimpleQueue

@@ -1,7 +1,5 @@
 """Real executors, and samples of them, assign CPU time and memory to the task that uses them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from itertools import count
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A killed call leaves no temporary file, and the files of all other code stay where they are."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

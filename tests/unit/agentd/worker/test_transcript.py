@@ -1,7 +1,5 @@
 """What a call prints, in its record and in the log of its worker."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Executors get decrypted secrets, or do not start: with the reason and its remedy."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from pathlib import Path
 

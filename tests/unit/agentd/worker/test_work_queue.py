@@ -1,7 +1,5 @@
 """The rounds in which the committer takes its work."""
 
-from __future__ import annotations
-
 from agentd.worker.commit.commits import Commit
 from agentd.worker.commit.work_queue import MAX_BATCH, Round, WorkQueue
 from flowctl.base.clock import SystemClock

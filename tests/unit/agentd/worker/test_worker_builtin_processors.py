@@ -1,7 +1,5 @@
 """What a worker decides about routers, gates, data, schemas and sockets that wait for all."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace as replaced
 from typing import Any

@@ -1,7 +1,5 @@
 """Another process locks the file of the embedded broker: who reads is served, who writes is told in time."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What a claim costs is counted in SQLite's own steps, so that no clock is asked."""
 
-from __future__ import annotations
-
 import sqlite3
 from collections.abc import Callable
 from pathlib import Path

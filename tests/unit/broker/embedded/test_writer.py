@@ -1,7 +1,5 @@
 """When the disk is waited for: at once where somebody asked for it, a moment later where nobody did."""
 
-from __future__ import annotations
-
 import os
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Frames that acknowledge deliveries or confirm publishes, as pika encodes them."""
 
-from __future__ import annotations
-
 from pika import frame, spec
 
 from flowctl.broker.rabbit.amqp.codec import Confirm, encode_acks

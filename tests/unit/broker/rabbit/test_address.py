@@ -1,7 +1,5 @@
 """Addresses of RabbitMQ as pika connects to them."""
 
-from __future__ import annotations
-
 import ssl
 from pathlib import Path
 

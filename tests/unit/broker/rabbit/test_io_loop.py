@@ -1,7 +1,5 @@
 """The event loop: who acts, and what the others may rely on."""
 
-from __future__ import annotations
-
 import select
 import selectors
 import socket

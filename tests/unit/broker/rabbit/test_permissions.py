@@ -1,7 +1,5 @@
 """The permissions of accounts at RabbitMQ, tried on names of queues and exchanges."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime
 from typing import Any

@@ -1,7 +1,5 @@
 """Which policies apply to a queue, and whether they lose messages."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

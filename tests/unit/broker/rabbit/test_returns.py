@@ -1,7 +1,5 @@
 """What the broker notes on a message that comes back, and what of it goes to another queue."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pika import BasicProperties

@@ -1,7 +1,5 @@
 """Declaring queues, by the answers that the server gives."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

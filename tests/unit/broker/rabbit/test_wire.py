@@ -1,7 +1,5 @@
 """What comes from RabbitMQ: contents to those who read their channel, all other frames to pika."""
 
-from __future__ import annotations
-
 import socket
 import struct
 from typing import Any

@@ -1,7 +1,5 @@
 """A backup appears under its name when it is complete, whatever else happens to that name."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Backups with RabbitMQ wait for the messages that it does not show: those that workers have received."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """A nightly backup is checked, recorded and expired, and `status` and `doctor` know its age."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """`flowctl library`, as typed."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Nothing that a recipe can say is missing from the forms."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any
 

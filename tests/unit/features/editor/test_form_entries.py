@@ -1,7 +1,5 @@
 """New entries in forms: plugs as recipes write them, names with a value, and names of objects."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import FlowError, RecipeError

@@ -1,7 +1,5 @@
 """Forms change only what the user typed: words in JSON, and the concurrency of processors."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import RecipeError

@@ -1,7 +1,5 @@
 """Long chains of tasks continue in further rows, and each line still leads to its card."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from random import Random
 

@@ -1,7 +1,5 @@
 """`flowctl graph --at`: the network as it was."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The edges of the graph follow the values of compositions."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """Frames around groups, and signs of notes."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """Plugs whose socket does not exist, as in a draft after another user deleted it."""
 
-from __future__ import annotations
-
 import pytest
 from msgspec.structs import replace
 

@@ -1,7 +1,5 @@
 """The card of a processor with a canary."""
 
-from __future__ import annotations
-
 from msgspec.structs import replace
 
 from flowctl.features.graph.drawing.cards import card_rows, headline

@@ -1,7 +1,5 @@
 """The graph of a network at a past moment: its recipe, and the numbers that were recorded then."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime, timedelta

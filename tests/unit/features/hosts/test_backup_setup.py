@@ -1,7 +1,5 @@
 """Who sets the nightly backups up, with which recovery key, and what the plan warns of."""
 
-from __future__ import annotations
-
 import dataclasses
 import zoneinfo
 from contextlib import nullcontext

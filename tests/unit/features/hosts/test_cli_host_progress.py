@@ -1,7 +1,5 @@
 """Progress of many hosts: messages, and on a terminal a last line that is replaced."""
 
-from __future__ import annotations
-
 import io
 
 import pytest

@@ -1,7 +1,5 @@
 """The command that a recovery prints gives the files of clients the new hosts."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

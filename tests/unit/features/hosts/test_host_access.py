@@ -1,7 +1,5 @@
 """The user, the Python and the certificates of a host, with a shell of this machine in place of `ssh`."""
 
-from __future__ import annotations
-
 import shutil
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`@GROUP`: lists in a file, and hosts whose agents have a label."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What is done on a host follows from what it said."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The list of hosts: shared by the users of a cluster, apart from their logins and keys."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The files that `flowctl host passwd` changes on a host under systemd, and on the machine of its user."""
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import replace

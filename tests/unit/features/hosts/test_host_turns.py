@@ -1,7 +1,5 @@
 """Commands take turns on hosts, with a shell of this machine in place of `ssh`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The order of an upgrade, with stand-ins for the hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, cast

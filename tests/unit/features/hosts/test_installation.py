@@ -1,7 +1,5 @@
 """The plan and the order of `host install`, with stand-ins for the hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from contextlib import nullcontext
 from types import SimpleNamespace

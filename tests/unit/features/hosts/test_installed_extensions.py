@@ -1,7 +1,5 @@
 """Extensions follow a host into its next release."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

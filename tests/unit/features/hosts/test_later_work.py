@@ -1,7 +1,5 @@
 """A recovery names the calls and networks that the logs of survivors show since the backup."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

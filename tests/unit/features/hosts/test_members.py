@@ -1,7 +1,5 @@
 """What `--servers` with three hosts decides: its spelling, refusals, names, and replacements."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from contextlib import nullcontext

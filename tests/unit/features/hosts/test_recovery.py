@@ -1,7 +1,5 @@
 """Where backups are kept, which one a recovery uses, and what becomes of the hosts."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import nullcontext
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """What `host install --servers` decides about a host: refusals, renewals and the name in the URLs."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any

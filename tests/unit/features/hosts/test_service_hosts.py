@@ -1,7 +1,5 @@
 """Which hosts are meant, what they may be given, and how it is told when they do not answer."""
 
-from __future__ import annotations
-
 import zipfile
 from io import BytesIO
 from pathlib import Path

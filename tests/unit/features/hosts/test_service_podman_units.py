@@ -1,7 +1,5 @@
 """The units with which an agent under systemd starts containers."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

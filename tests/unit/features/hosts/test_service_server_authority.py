@@ -1,7 +1,5 @@
 """The certificates that flowctl issues to its servers."""
 
-from __future__ import annotations
-
 import ssl
 from base64 import b64encode
 from contextlib import suppress

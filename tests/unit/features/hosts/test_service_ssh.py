@@ -1,7 +1,5 @@
 """Commands on hosts, with a shell of this machine in place of `ssh`."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The IDs that podman needs to run containers without root."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """When the replacement of a worker is complete, and when waiting for it ends with an error."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import cast
 

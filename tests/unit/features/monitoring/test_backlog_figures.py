@@ -1,7 +1,5 @@
 """All views show one figure for a backlog, and lists of queues begin with what matters."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

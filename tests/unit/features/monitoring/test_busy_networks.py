@@ -1,7 +1,5 @@
 """Open screens read no more at a high rate of calls than at a low one, and show the same rates."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from types import SimpleNamespace

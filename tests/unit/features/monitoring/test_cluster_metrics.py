@@ -1,7 +1,5 @@
 """What Prometheus reads about a whole cluster."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """An exception that its task declares as expected feeds no alert."""
 
-from __future__ import annotations
-
 from msgspec import structs
 
 from flowctl.model.calls.call_events import Attempt

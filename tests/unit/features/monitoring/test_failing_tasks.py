@@ -4,8 +4,6 @@ Each kind of failure meets each way of being called, in a task of its own. The t
 flow beside the jobs of the scheduler, and the views are read at several times after the traffic.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, field

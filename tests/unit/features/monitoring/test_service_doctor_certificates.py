@@ -1,7 +1,5 @@
 """`flowctl doctor` warns a month before a certificate expires."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """What `flowctl doctor` reports of agents whose unit forbids podman."""
 
-from __future__ import annotations
-
 from flowctl.features.monitoring.services import doctor
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.networks.container import Container

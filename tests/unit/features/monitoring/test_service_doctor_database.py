@@ -1,7 +1,5 @@
 """What `flowctl doctor` reports of the file of SQLite."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What a network measures, from a real store and the embedded broker."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """The numbers that calls return, as charts show them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from datetime import timedelta

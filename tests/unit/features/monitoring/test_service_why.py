@@ -1,7 +1,5 @@
 """`why` names what holds a processor's messages up, and advises more cpus only where they would help."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

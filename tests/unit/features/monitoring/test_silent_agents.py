@@ -1,7 +1,5 @@
 """`status`, `doctor`, the listings and the cockpit have one rule for an agent without heartbeats."""
 
-from __future__ import annotations
-
 from flowctl.features.monitoring.services import doctor, overview, status
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.cluster.hosts import Host

@@ -1,7 +1,5 @@
 """Tasks that share a processor have their own figures and verdicts."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import timedelta
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The scheduler counts each reported second of CPU time once."""
 
-from __future__ import annotations
-
 from flowctl.features.monitoring.jobs.task_usage import CpuCounter, GapFinder
 from flowctl.features.monitoring.rules.task_usage import CPU, GAP, PEAK, UNKNOWN, total
 from flowctl.features.monitoring.services.task_loads import TaskMeter

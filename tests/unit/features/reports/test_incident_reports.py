@@ -1,7 +1,5 @@
 """An incident report has what is needed to find the cause, and no secret from any place."""
 
-from __future__ import annotations
-
 import json
 import zipfile
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Archives that are not reports are refused before anything is written outside of the folder."""
 
-from __future__ import annotations
-
 import zipfile
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Decides whether a host can carry the servers, and what is changed there."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
 

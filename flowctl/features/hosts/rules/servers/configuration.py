@@ -1,7 +1,5 @@
 """The configuration files of the servers, and their URLs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from urllib.parse import quote
 

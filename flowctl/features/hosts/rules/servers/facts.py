@@ -1,7 +1,5 @@
 """What is known about the servers' host before anything is changed."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from datetime import datetime
 

@@ -4,8 +4,6 @@ Members prove their identity to each other only with certificates of the authori
 password that could outlive the replacement of its key.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from hashlib import sha256

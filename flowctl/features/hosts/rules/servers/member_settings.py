@@ -1,7 +1,5 @@
 """The settings of a member that change without a restart, also on servers that are in use."""
 
-from __future__ import annotations
-
 import json
 
 from flowctl.features.hosts.rules.servers.configuration import NAME, POSTGRES_PORT

@@ -1,7 +1,5 @@
 """Decides whether three hosts can be the members of replicated servers, and what is changed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime
 

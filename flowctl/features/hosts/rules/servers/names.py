@@ -1,7 +1,5 @@
 """Chooses the name of the servers' host for the URLs: one that every machine can reach."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from enum import StrEnum

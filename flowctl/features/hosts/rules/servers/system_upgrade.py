@@ -1,7 +1,5 @@
 """Warns of an upgrade of the system after which the servers do not start."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from flowctl.features.hosts.rules.servers.configuration import NAME

@@ -4,8 +4,6 @@ The database records their place. The host that makes them has their settings, w
 of the recovery key (`cluster_key.py`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial

@@ -1,7 +1,5 @@
 """Finds the newest backup that can be read: in a file, on hosts, or in a bucket."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial

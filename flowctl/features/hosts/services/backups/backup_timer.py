@@ -3,8 +3,6 @@
 The backups have a user of their own. So tasks can read neither the files nor the owner's URLs.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import sys

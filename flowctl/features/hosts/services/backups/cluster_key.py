@@ -4,8 +4,6 @@ It is stored on each host of the servers, so every administrator has it. The dat
 ID: whoever can write there must not be able to choose the key that opens the servers' authority.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from flowctl.base.config import encryption

@@ -1,7 +1,5 @@
 """Finds out which hosts of a lost cluster are left, and what the recovered one needs of them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 

@@ -9,8 +9,6 @@ Until step 4, each host of the servers has a mark that names the backup. With it
 continues an interrupted recovery, and `host install --servers` creates no empty cluster.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Reads on the surviving hosts what has run there since a backup."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from datetime import datetime
 from functools import partial

@@ -1,7 +1,5 @@
 """The private authority of a cluster, and the certificates that it issues to the servers."""
 
-from __future__ import annotations
-
 import secrets
 from base64 import b64decode
 from collections.abc import Iterable
@@ -112,7 +110,7 @@ def read(encoded: str) -> Certificate | None:
     try:
         certificate = x509.load_der_x509_certificate(b64decode(encoded))
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except (ValueError, x509.ExtensionNotFound, x509.InvalidVersion, x509.DuplicateExtension):
+    except ValueError, x509.ExtensionNotFound, x509.InvalidVersion, x509.DuplicateExtension:
         return None
     return Certificate(
         names=frozenset(str(name.value) for name in names),

@@ -1,7 +1,5 @@
 """Resolves names and tries ports, from this machine and from hosts."""
 
-from __future__ import annotations
-
 import socket
 
 from flowctl.features.hosts.rules.servers.names import PortState
@@ -29,7 +27,7 @@ class ThisMachine:
         """Return the addresses of a name."""
         try:
             records = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
-        except (OSError, UnicodeError):
+        except OSError, UnicodeError:
             return []
         return [str(place[0]) for *_, place in records]
 

@@ -1,7 +1,5 @@
 """The shell scripts that run as root on a member of replicated servers, as those of `scripts`."""
 
-from __future__ import annotations
-
 from flowctl.features.hosts.rules.servers.changes import FOLDER
 from flowctl.features.hosts.rules.servers.configuration import (
     AMQP_PORT,

@@ -4,8 +4,6 @@ Each step acts on what the hosts have, so that another run continues an interrup
 RabbitMQ fail over by themselves; nothing here runs then.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """`flowctl host install --servers`: the servers, their local context, and then the hosts."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 

@@ -5,8 +5,6 @@ Each can be repeated after an interruption.
 Secrets reach them on stdin, never as arguments.
 """
 
-from __future__ import annotations
-
 from flowctl.base.config.credentials import STORE
 from flowctl.features.hosts.rules.servers import member_files
 from flowctl.features.hosts.rules.servers.changes import FOLDER, REPLACED

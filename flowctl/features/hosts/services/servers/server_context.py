@@ -1,7 +1,5 @@
 """The context on this machine for servers that `flowctl host install` has installed."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from itertools import count

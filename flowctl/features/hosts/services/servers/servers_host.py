@@ -1,7 +1,5 @@
 """One host that has the servers, or will get them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial

@@ -4,8 +4,6 @@ The hosts themselves keep the passwords, the authority and the progress. So a ru
 continues an interrupted one, and returns the same URLs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack
 from functools import partial

@@ -3,8 +3,6 @@
 Only the first installation writes the configuration of the servers.
 """
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Collection, Mapping
 from datetime import datetime

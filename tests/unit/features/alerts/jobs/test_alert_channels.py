@@ -1,7 +1,5 @@
 """Alerts reach people: once at their begin and once at their end, grouped, through real servers."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json

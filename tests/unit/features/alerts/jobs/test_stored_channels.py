@@ -1,7 +1,5 @@
 """Channels that the cluster stores, and the report of an outage of the database."""
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterator
 from contextlib import suppress

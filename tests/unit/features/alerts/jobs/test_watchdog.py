@@ -1,7 +1,5 @@
 """The leader calls an outside monitor at intervals, but only while the cluster can work."""
 
-from __future__ import annotations
-
 import pytest
 
 from flowctl.errors import InvalidInput, StateUnavailable

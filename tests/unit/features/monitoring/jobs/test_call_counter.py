@@ -1,7 +1,5 @@
 """Every call is counted once, whichever scheduler leads."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """Adaptors: everything arrives, in order, whatever an adaptor does, and the cursor stays."""
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import json

@@ -1,7 +1,5 @@
 """Traces: a small collector on this machine receives each call of a run as a span."""
 
-from __future__ import annotations
-
 import dataclasses
 import gzip
 import json

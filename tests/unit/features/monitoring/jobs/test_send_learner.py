@@ -1,7 +1,5 @@
 """The graph draws which task sends to which, learned from the calls."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import pytest

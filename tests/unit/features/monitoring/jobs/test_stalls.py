@@ -1,7 +1,5 @@
 """Work that is due and does not complete is a problem with an alert; work that may wait is none."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from datetime import datetime, timedelta
 from typing import Any
