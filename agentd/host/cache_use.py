@@ -16,7 +16,7 @@ from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from math import inf
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 
@@ -25,7 +25,6 @@ from flowctl.base import decoding
 from flowctl.base.clock import Clock
 from flowctl.base.system.files import write_atomically
 
-T = TypeVar("T")
 DIGEST = re.compile("[0-9a-f]{24}")
 """The beginning of all names that agents create in the cache, which may have other content."""
 KEEP_UNUSED = 7 * 24 * 3600.0
@@ -196,7 +195,7 @@ def _valid_claims(cache: Path, now: float) -> Iterator[tuple[str, Claim]]:
                     yield from deployment.environments.items()
 
 
-def _read(file: Path, kind: type[T]) -> T:
+def _read[T](file: Path, kind: type[T]) -> T:
     try:
         return decoding.decode(file.read_bytes(), kind)
     except FileNotFoundError, msgspec.MsgspecError:

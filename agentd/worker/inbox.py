@@ -6,14 +6,11 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import ParamSpec, TypeVar
 
 from flowctl.base.system import wakeup
 from flowctl.base.system.loop_lock import LoopLock
 from flowctl.base.system.waker import Waker
 
-P = ParamSpec("P")
-T = TypeVar("T")
 Work = Callable[[], None]
 
 
@@ -40,7 +37,7 @@ class Inbox:
         self._posted.append(work)
         self._wake()
 
-    def callback_for(self, work: Callable[P, None]) -> Callable[P, None]:
+    def callback_for[**P](self, work: Callable[P, None]) -> Callable[P, None]:
         """Return a callback for other threads, which posts `work` with its arguments."""
         return lambda *args, **kwargs: self.post(partial(work, *args, **kwargs))
 
@@ -67,7 +64,7 @@ class Inbox:
         if self._loop_lock.lasts_beyond(self._proceed()):
             self._wake()
 
-    def wait(self, select: Callable[[], T], until: float) -> T:
+    def wait[T](self, select: Callable[[], T], until: float) -> T:
         """In the main thread: return the result of `select`, which waits until `until`."""
         return self._loop_lock.lend(select, until)
 

@@ -11,7 +11,6 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import lru_cache, partial
 from itertools import chain
-from typing import TypeVar
 
 from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
@@ -54,7 +53,6 @@ from flowctl.services.records import send_warnings
 from flowctl.services.runs import tagged_cancellations
 from flowctl.services.values.payloads import content
 
-T = TypeVar("T")
 _WAIT = re.compile(r"(?:^|,)\s*wait\s*=\s*(\d+)", re.IGNORECASE)
 _ASYNC = re.compile(r"(?:^|,)\s*respond-async\s*(?:,|;|$)", re.IGNORECASE)
 _KEY = "idempotency-key"
@@ -370,7 +368,7 @@ class CallHandlers:
         return with_warnings(response, warnings)
 
 
-async def _in_send_thread(step: Callable[[], T]) -> T:
+async def _in_send_thread[T](step: Callable[[], T]) -> T:
     """Return the result of a step of a send, which runs in a thread."""
     with sending():
         return await asyncio.to_thread(step)

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, TypeVar, Unpack, overload
+from typing import Any, Unpack, overload
 
 from flowctl.errors import InvalidInput
 from flowctl.portable.tasks.options import (
@@ -11,9 +11,6 @@ from flowctl.portable.tasks.options import (
     ProcessorOptions,
     SocketOptions,
 )
-
-Class = TypeVar("Class", bound=type)
-Function = TypeVar("Function", bound=Callable[..., Any])
 
 NETWORK = "__flowctl_network__"
 PROCESSOR = "__flowctl_processor__"
@@ -39,9 +36,11 @@ class Edge:
 
 
 @overload
-def network(target: Class) -> Class: ...
+def network[Class: type](target: Class) -> Class: ...
 @overload
-def network(target: str = "", **options: Unpack[NetworkOptions]) -> Callable[[Class], Class]: ...
+def network[Class: type](
+    target: str = "", **options: Unpack[NetworkOptions]
+) -> Callable[[Class], Class]: ...
 def network(target: Any = "", **options: Any) -> Any:
     """Declare a class as a network of the processors in its attributes.
 
@@ -54,9 +53,9 @@ def network(target: Any = "", **options: Any) -> Any:
 
 
 @overload
-def processor(target: Class) -> Class: ...
+def processor[Class: type](target: Class) -> Class: ...
 @overload
-def processor(
+def processor[Class: type](
     target: str = "", **options: Unpack[ProcessorOptions]
 ) -> Callable[[Class], Class]: ...
 def processor(target: Any = "", **options: Any) -> Any:
@@ -71,9 +70,9 @@ def processor(target: Any = "", **options: Any) -> Any:
 
 
 @overload
-def socket(target: Function) -> Function: ...
+def socket[Function: Callable[..., Any]](target: Function) -> Function: ...
 @overload
-def socket(
+def socket[Function: Callable[..., Any]](
     target: str = "", **options: Unpack[SocketOptions]
 ) -> Callable[[Function], Function]: ...
 def socket(target: Any = "", **options: Any) -> Any:
@@ -87,7 +86,9 @@ def socket(target: Any = "", **options: Any) -> Any:
     return _mark(SOCKET, "socket", target, options, is_class=False)
 
 
-def plug(target: object, **options: Unpack[PlugOptions]) -> Callable[[Function], Function]:
+def plug[Function: Callable[..., Any]](
+    target: object, **options: Unpack[PlugOptions]
+) -> Callable[[Function], Function]:
     """Forward the results of a socket (with `on="error"` its failures) to another socket.
 
     The target is `"processor.socket"`, or the function of a socket: `@plug(Store.save)`.

@@ -1,9 +1,7 @@
 """A result for selected plugs."""
 
 from collections.abc import Iterable
-from typing import Generic, NamedTuple, Protocol, TypeVar
-
-T = TypeVar("T")
+from typing import NamedTuple, Protocol
 
 
 class _Target(Protocol):
@@ -12,7 +10,7 @@ class _Target(Protocol):
     socket: str
 
 
-class Route(NamedTuple, Generic[T]):
+class Route[T](NamedTuple):
     """The return value of a function (or a yielded one) for selected plugs.
 
     Its `result` is sent only over these plugs.

@@ -6,14 +6,13 @@ under a lock first.
 """
 
 from itertools import accumulate
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
 from flowctl.base.forking import Lock
 from flowctl.portable.formats.unset_marks import without_marks
 
-T = TypeVar("T")
 MAX_DEPTH = 250
 """Levels of lists and objects in a value; code that reads or prints values is recursive."""
 TOO_DEEP = f"it is nested more than {MAX_DEPTH} levels deep"
@@ -26,7 +25,7 @@ _looking_up = Lock(is_inner=True)
 _known: dict[Any, msgspec.json.Decoder[Any]] = {}
 
 
-def json_decoder(kind: type[T]) -> msgspec.json.Decoder[T]:
+def json_decoder[T](kind: type[T]) -> msgspec.json.Decoder[T]:
     """Return a reusable JSON decoder for a type."""
     with _looking_up:
         return msgspec.json.Decoder(kind, dec_hook=_read_frozen_time)
@@ -40,13 +39,13 @@ def _read_frozen_time(kind: type, value: object) -> object:
     return value
 
 
-def msgpack_decoder(kind: type[T]) -> msgspec.msgpack.Decoder[T]:
+def msgpack_decoder[T](kind: type[T]) -> msgspec.msgpack.Decoder[T]:
     """Return a reusable MessagePack decoder for a type."""
     with _looking_up:
         return msgspec.msgpack.Decoder(kind)
 
 
-def decode(content: bytes | str, kind: type[T]) -> T:
+def decode[T](content: bytes | str, kind: type[T]) -> T:
     """Decode JSON text as a type.
 
     >>> decode("[1, 2]", tuple[int, ...])
@@ -85,7 +84,7 @@ def json_value(content: bytes) -> Any:
     return decode(without_marks(content), Any)
 
 
-def convert(value: Any, kind: type[T]) -> T:
+def convert[T](value: Any, kind: type[T]) -> T:
     """Convert plain values (dicts, lists, strings, numbers) to a type.
 
     Raises:

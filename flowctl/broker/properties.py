@@ -10,7 +10,7 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from itertools import compress
 from operator import attrgetter, ne
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec import structs
@@ -22,7 +22,6 @@ from flowctl.model.calls.values import JSON, Value, check_size
 from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.portable.tasks.tags import to_tags
 
-T = TypeVar("T")
 MAX_HEADERS = 64 * 1024
 """Bytes of all headers together; they must fit into one AMQP frame."""
 MAX_SHORT = 255
@@ -142,7 +141,7 @@ def salvage(properties: Mapping[str, Any], body: bytes) -> Message:
         return structs.replace(Message.first(CallId(call_id), Value(body)), reason=str(error))
 
 
-def encode_all(
+def encode_all[T](
     messages: Iterable[Outgoing], encode: Callable[[Outgoing], T]
 ) -> tuple[list[T], dict[str, str]]:
     """Return the encoded messages, and the reasons of those that cannot be encoded."""

@@ -17,7 +17,7 @@ import os
 from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from functools import partial
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from flowctl.base.config import cluster_use
 from flowctl.base.config.dev_instances import sender_settings
@@ -46,7 +46,6 @@ from flowctl.services.outages import LastKnown, needing_database
 
 _REPORT_TIMEOUT = 30.0
 _REPORT_PAUSE = 0.25
-App = TypeVar("App")
 Applications = dict[str, dict[str, Socket]]
 """The sockets of the framework's processors, by network and name."""
 
@@ -60,7 +59,7 @@ class _Applied(NamedTuple):
     """The `shared_sockets` of each network."""
 
 
-class ApplicationCluster(ABC, Generic[App]):
+class ApplicationCluster[App](ABC):
     """Shared by all threads; the connections open at the first use, and again after a fork."""
 
     framework: str

@@ -1,14 +1,11 @@
 """Warns a program that a list which it has read is not complete."""
 
 import logging
-from typing import TypeVar
 
 from flowctl.model.cuts import Bounded
 
-T = TypeVar("T")
 
-
-def warn_if_cut(method: str, read: Bounded[T]) -> list[T]:
+def warn_if_cut[T](method: str, read: Bounded[T]) -> list[T]:
     """Return the rows of a read, and log a warning for each cut.
 
     Not `warnings.warn`: where warnings are errors, a program would fail once its data has grown.

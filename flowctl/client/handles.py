@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from flowctl.base.clock import within
 from flowctl.client import cut_warnings
@@ -51,7 +51,6 @@ if TYPE_CHECKING:
     from flowctl.model.calls.tags import Tag
     from flowctl.portable.tasks.run_summaries import RunSummary
 
-R = TypeVar("R")
 
 QUEUED = "queued"
 """The status of a call that no worker has received yet."""
@@ -159,7 +158,7 @@ class Handle(handles.Handle[T_co]):
             raise self._late(timeout) from error
         return await self._avalue()
 
-    def run_result(self, task: DeclaredTask[R], timeout: Duration | None = None) -> R:
+    def run_result[R](self, task: DeclaredTask[R], timeout: Duration | None = None) -> R:
         """Wait until all calls of its run have ended; return the result of a task in that run."""
         from flowctl.services.runs import run_results  # its imports take time
 
@@ -178,7 +177,7 @@ class Handle(handles.Handle[T_co]):
             cast("Handle[R]", task.handle(successor))._await_run(remaining_seconds)  # noqa: SLF001
         return task.handle(run_results.only_call(control, self.id, socket).id).result()
 
-    async def arun_result(self, task: DeclaredTask[R], timeout: Duration | None = None) -> R:
+    async def arun_result[R](self, task: DeclaredTask[R], timeout: Duration | None = None) -> R:
         """Return the same as `run_result`, from a thread."""
         return await in_thread(self.run_result, task, timeout)
 

@@ -21,7 +21,7 @@ from collections.abc import (
 from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from datetime import datetime
 from math import inf
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from msgspec.structs import replace
 
@@ -74,7 +74,6 @@ from flowctl.services.networks import embedded, embedded_recipes, sockets
 from flowctl.services.runs.run_results import RunEnd
 from flowctl.services.waiting import ConditionState
 
-R = TypeVar("R")
 _ALL = 1 << 30
 
 
@@ -309,7 +308,7 @@ class LocalFlow:
             lambda pending: _LocalHandle(self, pending),
         )
 
-    def results(self, task: Task[..., R] | str) -> list[R]:
+    def results[R](self, task: Task[..., R] | str) -> list[R]:
         """Return the results of a task or socket, oldest first."""
         socket = self._socket(task)
         finished = self._calls(CallStatus.FINISHED, socket.network, socket.name)
@@ -527,7 +526,7 @@ class _LocalHandle(Handle[Any]):
     async def aresult(self, timeout: Duration | None = None) -> Any:
         return self.result(timeout)
 
-    def run_result(self, task: DeclaredTask[R], timeout: Duration | None = None) -> R:
+    def run_result[R](self, task: DeclaredTask[R], timeout: Duration | None = None) -> R:
         with self._flow._with_cause():
             try:
                 return super().run_result(task, timeout)

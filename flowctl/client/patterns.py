@@ -17,7 +17,7 @@ import json
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from copy import copy
-from typing import TYPE_CHECKING, Any, Literal, ParamSpec, Self, TypeAlias, TypeVar, overload
+from typing import TYPE_CHECKING, Any, Literal, Self, TypeAlias, overload
 
 from flowctl.base.clock import within
 from flowctl.client.handles import Handle
@@ -37,11 +37,6 @@ if TYPE_CHECKING:
     from flowctl.client.session import ClientSession
 
 ERRORS = ("stop", "keep")
-P = ParamSpec("P")
-A = TypeVar("A")
-B = TypeVar("B")
-C = TypeVar("C")
-D = TypeVar("D")
 
 
 class PatternPart(ABC):
@@ -228,7 +223,7 @@ Parts: TypeAlias = PatternPart | Iterable[PatternPart]
 @overload
 def pipeline(*steps: Parts) -> Pattern: ...
 @overload
-def pipeline(first: Composable[P, Any], /, *steps: Composable[Any, Any]) -> Chain[P, Any]: ...
+def pipeline[**P](first: Composable[P, Any], /, *steps: Composable[Any, Any]) -> Chain[P, Any]: ...
 def pipeline(*steps: Any) -> Any:
     """Run steps one after the other, each with the result of the previous one.
 
@@ -254,15 +249,15 @@ def join_patterns(first: PatternPart, then: PatternPart) -> Pattern:
 @overload
 def parallel(*branches: Parts, errors: str = "stop") -> Pattern: ...
 @overload
-def parallel(
+def parallel[A, B](
     a: Composition[A], b: Composition[B], /, *, errors: Literal["stop"] = "stop"
 ) -> Composition[tuple[A, B]]: ...
 @overload
-def parallel(
+def parallel[A, B, C](
     a: Composition[A], b: Composition[B], c: Composition[C], /, *, errors: Literal["stop"] = "stop"
 ) -> Composition[tuple[A, B, C]]: ...
 @overload
-def parallel(
+def parallel[A, B, C, D](
     a: Composition[A],
     b: Composition[B],
     c: Composition[C],
@@ -272,27 +267,27 @@ def parallel(
     errors: Literal["stop"] = "stop",
 ) -> Composition[tuple[A, B, C, D]]: ...
 @overload
-def parallel(
+def parallel[A](
     *branches: Composition[A], errors: Literal["stop"] = "stop"
 ) -> Composition[tuple[A, ...]]: ...
 @overload
-def parallel(
+def parallel[A](
     branches: Iterable[Composition[A]], /, *, errors: Literal["stop"] = "stop"
 ) -> Composition[list[A]]: ...
 @overload
-def parallel(
+def parallel[**P, A](
     first: Composable[P, A], /, *others: Composable[P, A], errors: Literal["stop"] = "stop"
 ) -> Chain[P, list[A]]: ...
 @overload
-def parallel(
+def parallel[A, B](
     a: Composition[A], b: Composition[B], /, *, errors: Literal["keep"]
 ) -> Composition[tuple[A | Failure, B | Failure]]: ...
 @overload
-def parallel(
+def parallel[A, B, C](
     a: Composition[A], b: Composition[B], c: Composition[C], /, *, errors: Literal["keep"]
 ) -> Composition[tuple[A | Failure, B | Failure, C | Failure]]: ...
 @overload
-def parallel(
+def parallel[A, B, C, D](
     a: Composition[A],
     b: Composition[B],
     c: Composition[C],
@@ -302,15 +297,15 @@ def parallel(
     errors: Literal["keep"],
 ) -> Composition[tuple[A | Failure, B | Failure, C | Failure, D | Failure]]: ...
 @overload
-def parallel(
+def parallel[A](
     *branches: Composition[A], errors: Literal["keep"]
 ) -> Composition[tuple[A | Failure, ...]]: ...
 @overload
-def parallel(
+def parallel[A](
     branches: Iterable[Composition[A]], /, *, errors: Literal["keep"]
 ) -> Composition[list[A | Failure]]: ...
 @overload
-def parallel(
+def parallel[**P, A](
     first: Composable[P, A], /, *others: Composable[P, A], errors: Literal["keep"]
 ) -> Chain[P, list[A | Failure]]: ...
 def parallel(*branches: Any, errors: str = "stop") -> Any:

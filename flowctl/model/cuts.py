@@ -5,9 +5,7 @@ interface reports them in one place, and adds how its user gets the rest.
 """
 
 from collections.abc import Callable, Sequence
-from typing import Generic, Literal, NamedTuple, TypeVar
-
-T = TypeVar("T")
+from typing import Literal, NamedTuple
 
 MOST_COUNTED = 100_000
 """The maximum number of calls that are counted: counting millions takes seconds."""
@@ -37,7 +35,7 @@ class Cut(NamedTuple):
         return Cut(f"{self.note}; see {command}", self.part)
 
 
-class Bounded(NamedTuple, Generic[T]):
+class Bounded[T](NamedTuple):
     """The rows of a bounded read; without cuts they are complete."""
 
     rows: list[T]
@@ -65,7 +63,7 @@ def titled(title: str, cuts: Sequence[Cut]) -> str:
     return "; ".join([title, *(cut.note for cut in cuts)])
 
 
-def bounded(read: Callable[[int], Sequence[T]], limit: int, end: End = "newest") -> Bounded[T]:
+def bounded[T](read: Callable[[int], Sequence[T]], limit: int, end: End = "newest") -> Bounded[T]:
     """Return up to `limit` rows; `read` is asked for one more, which shows whether that is all.
 
     >>> bounded(lambda count: "abc"[:count], 2).cuts[0].part, bounded(lambda _: "abc", 3).cuts

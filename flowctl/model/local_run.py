@@ -1,7 +1,5 @@
 """The protocol between `flowctl run --local` and the process that runs the flow."""
 
-from typing import TypeVar
-
 import msgspec
 from msgspec import Struct, structs
 
@@ -9,8 +7,6 @@ from flowctl.base import decoding
 from flowctl.model.calls.comparisons import ComparisonRequest
 from flowctl.model.calls.messages import Message, Outgoing, Payload
 from flowctl.model.summaries import CallRecords
-
-T = TypeVar("T")
 
 
 class RecordedContext(Struct, frozen=True, kw_only=True):
@@ -108,6 +104,6 @@ def write(value: LocalRunRequest | Ending) -> bytes:
     return msgspec.json.encode(value)
 
 
-def read(text: bytes, kind: type[T]) -> T:
+def read[T](text: bytes, kind: type[T]) -> T:
     """Return the order or ending in a text that `write` wrote."""
     return decoding.decode(text, kind)

@@ -11,7 +11,6 @@ one of its `objects`. Daemons have no `control.author`, and most of their change
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -24,10 +23,8 @@ from flowctl.recipe.changes.diff import Changes, diff_renamed, differences
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 
-T = TypeVar("T")
 
-
-def record_network_change(
+def record_network_change[T](
     control: Control,
     network: str,
     action: str,
@@ -121,7 +118,7 @@ def _with_settings(changes: Changes) -> list[str]:
     ]
 
 
-def on_agent(control: Control, name: str, action: str, command: str, act: Callable[[], T]) -> T:
+def on_agent[T](control: Control, name: str, action: str, command: str, act: Callable[[], T]) -> T:
     """Change the requested status of an agent by `act`."""
     if control.author is None:
         return act()

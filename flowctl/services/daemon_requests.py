@@ -6,7 +6,7 @@ It expires after its lifetime, also if its sender has died.
 
 from collections.abc import Callable, Collection
 from datetime import timedelta
-from typing import Generic, Protocol, Self, TypeVar
+from typing import Protocol, Self
 
 import msgspec
 
@@ -18,11 +18,10 @@ from flowctl.model.cluster.requests import Request, RequestKind
 from flowctl.model.ids import new_id
 from flowctl.state.store import Store
 
-T = TypeVar("T")
 _PAUSES = Backoff(0.01, 0.1, factor=1.5)
 
 
-class OpenRequest(Generic[T]):
+class OpenRequest[T]:
     """A request whose responses have the type `T`; not thread-safe.
 
     As a context manager, it is sent at the beginning and ended at the end.
@@ -116,10 +115,9 @@ class AgentResponse(Protocol):
         """The name of the agent."""
 
 
-A = TypeVar("A", bound=AgentResponse)
-
-
-def from_agents(request: OpenRequest[A], agents: Collection[str], timeout: float) -> list[A]:
+def from_agents[A: AgentResponse](
+    request: OpenRequest[A], agents: Collection[str], timeout: float
+) -> list[A]:
     """Send a request, and return the responses when these agents have responded.
 
     After `timeout` seconds, returns those that have arrived.

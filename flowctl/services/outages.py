@@ -7,13 +7,11 @@ for it.
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Generic, TypeVar
 
 from flowctl.base.clock import OutageWait, during_outage, within
 from flowctl.errors import Denied, FlowError, Misconfigured, StateUnavailable
 from flowctl.services.control import Control
 
-T = TypeVar("T")
 _REFRESH_TIMEOUT = 1.0
 """Seconds for which a send waits for the database if it knows an earlier answer."""
 _NEEDS = "needs the database"
@@ -40,7 +38,7 @@ class sending(during_outage):  # noqa: N801 - used like a function, as `contextl
             error.note_send([""] * self._count)
 
 
-class LastKnown(Generic[T]):
+class LastKnown[T]:
     """The last answers of the database by name, which sends use while it is unreachable."""
 
     def __init__(self) -> None:

@@ -7,7 +7,7 @@ at the first query. The driver is loaded first, as it decides what peewee may im
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from flowctl.base.clock import Clock, SystemClock
 from flowctl.base.config.passwords import Candidates
@@ -91,10 +91,8 @@ if TYPE_CHECKING:
     from flowctl.state.requests.sent_messages import SentMessages
     from flowctl.state.schema import Schema
 
-T = TypeVar("T")
 
-
-class _once(Generic[T]):  # noqa: N801 - used like `property`
+class _once[T]:  # noqa: N801 - used like `property`
     """A property that is computed at its first use, by one thread."""
 
     def __init__(self, make: Callable[[Any], T]) -> None:

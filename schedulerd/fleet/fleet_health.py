@@ -9,7 +9,6 @@ agents with room.
 import logging
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from typing import TypeVar
 
 from flowctl.base.clock import within
 from flowctl.model.cluster.fleet import Agent, Deployment, Worker
@@ -26,7 +25,6 @@ from schedulerd.policy import Policy
 
 log = logging.getLogger(__name__)
 
-Row = TypeVar("Row", Deployment, Worker)
 AVOIDED_FOR = 300.0
 """Seconds for which no work is moved to an agent that was cut off: it would move back and forth."""
 
@@ -138,7 +136,9 @@ def write_health(control: Control, fleet: Fleet, unplaced: Iterable[Unplaced]) -
     return list(observed.values())
 
 
-def _group_by_processor(rows: Iterable[Row]) -> dict[tuple[str, str], list[Row]]:
+def _group_by_processor[Row: (Deployment, Worker)](
+    rows: Iterable[Row],
+) -> dict[tuple[str, str], list[Row]]:
     groups: dict[tuple[str, str], list[Row]] = defaultdict(list)
     for row in rows:
         groups[row.network, row.processor].append(row)

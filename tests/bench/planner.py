@@ -5,7 +5,6 @@ from collections import Counter
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.cluster.reports import AgentBeat
@@ -24,7 +23,6 @@ AGENTS, SLOTS, DEPLOYMENTS = 1_000, 16, 10_000
 GIB = 2**30
 PROCESSORS = 100
 """In the commit: a hundred each of so many processors, on a hundred hosts each."""
-T = TypeVar("T")
 
 
 def measure(home: Path, notes: Notes, _options: Options) -> None:
@@ -104,7 +102,7 @@ def _beat(name: str) -> AgentBeat:
     )  # fmt: skip
 
 
-def _time_action(act: Callable[[], T]) -> tuple[float, T]:
+def _time_action[T](act: Callable[[], T]) -> tuple[float, T]:
     began = time.perf_counter()
     value = act()
     return time.perf_counter() - began, value

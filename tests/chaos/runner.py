@@ -15,7 +15,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Set
 from dataclasses import dataclass
 from pathlib import Path
-from typing import ClassVar, Generic, TypeVar
+from typing import ClassVar
 
 import psutil
 
@@ -51,7 +51,6 @@ class Producer(threading.Thread, ABC):
         """Return how much was accepted until now."""
 
 
-P = TypeVar("P", bound=Producer)
 Deploy = Callable[[Cluster, Path], contextlib.AbstractContextManager[None]]
 """It gets the path of a journal, in which functions note each execution."""
 
@@ -69,7 +68,7 @@ def applied(recipe: Callable[[Path, int], str]) -> Deploy:
 
 
 @dataclass(frozen=True, slots=True)
-class Trial(Generic[P]):
+class Trial[P: Producer]:
     """What flows while things are killed, and how it is judged."""
 
     processors: Set[str]
@@ -165,7 +164,7 @@ def runs(process: psutil.Process, marker: str) -> bool:
     return False
 
 
-def wreak(
+def wreak[P: Producer](
     trial: Trial[P],
     cluster: Cluster,
     *,
@@ -221,7 +220,7 @@ def last_word(judge: Callable[[], Verdict]) -> Verdict:
     return judge()
 
 
-def has_ended(trial: Trial[P], control: Control, producer: P) -> bool:
+def has_ended[P: Producer](trial: Trial[P], control: Control, producer: P) -> bool:
     """Tell whether a trial has come to its end; nobody knows while the database is away."""
     with contextlib.suppress(Unavailable):
         return trial.has_ended(control, producer)

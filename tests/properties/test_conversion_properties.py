@@ -8,7 +8,7 @@ import json
 import warnings
 from decimal import Decimal
 from pathlib import Path
-from typing import Any, Generic, Literal, NamedTuple, TypedDict, TypeVar, Union
+from typing import Any, Literal, NamedTuple, TypedDict, Union
 from uuid import UUID
 
 import msgspec
@@ -22,8 +22,6 @@ from flowctl.portable.converters.scalar_types import Mismatch
 from flowctl.portable.tasks.signatures import schema_of
 from flowctl.recipe.load.typed_contracts import contract_of
 
-T = TypeVar("T")
-
 
 class Color(enum.Enum):
     RED = "a"
@@ -31,12 +29,12 @@ class Color(enum.Enum):
 
 
 @dataclasses.dataclass
-class Page(Generic[T]):
+class Page[T]:
     data: T
 
 
 @dataclasses.dataclass
-class Pages(Page[list[T]]):
+class Pages[T](Page[list[T]]):
     pass
 
 

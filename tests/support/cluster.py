@@ -14,7 +14,6 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import TypeVar
 
 import psutil
 
@@ -26,12 +25,11 @@ from flowctl.services.control import Control, open_control
 from tests.support import warm_cli
 from tests.support.stores import migrate
 
-T = TypeVar("T")
 TIMEOUT = 180.0
 """Seconds that anything may take on a loaded machine before a test calls it broken."""
 
 
-def until(
+def until[T](
     condition: Callable[[], T], what: str, *, timeout: float = TIMEOUT, pause: float = 0.05
 ) -> T:
     """Return the first true value of `condition`; fail with `what` when it never comes.

@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from datetime import datetime, timedelta
 from itertools import pairwise
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from textual import events
 
@@ -25,7 +25,6 @@ from flowctl.tui.app import Cockpit, CockpitOptions
 from flowctl.tui.main_screen import MainScreen
 from tests.support.stores import NOON, migrate
 
-T = TypeVar("T")
 TIMEOUT = 120.0
 """Seconds that anything may take on a loaded machine before a test calls it broken."""
 
@@ -113,7 +112,7 @@ class Screen:
     def text(self) -> str:
         return "\n".join(self.lines())
 
-    async def until(self, condition: Callable[[], T], what: str) -> T:
+    async def until[T](self, condition: Callable[[], T], what: str) -> T:
         """Return the first true value of a condition."""
         loop = asyncio.get_running_loop()
         deadline, pause = loop.time() + TIMEOUT, 0.01

@@ -7,9 +7,8 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from email.message import Message
 from socketserver import StreamRequestHandler, TCPServer, ThreadingTCPServer
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
-S = TypeVar("S", bound=TCPServer)
 Reply = bytes | Callable[[StreamRequestHandler], object]
 
 
@@ -21,7 +20,7 @@ class Request(NamedTuple):
 
 
 @contextmanager
-def run_server(server: S) -> Iterator[S]:
+def run_server[S: TCPServer](server: S) -> Iterator[S]:
     """Run a server, and wait for its handlers at the end."""
     with server:
         thread = threading.Thread(target=server.serve_forever, args=(0.005,))

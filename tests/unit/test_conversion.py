@@ -12,13 +12,11 @@ from pathlib import Path
 from typing import (
     Annotated,
     Any,
-    Generic,
     Literal,
     NamedTuple,
     NewType,
     NotRequired,
     TypedDict,
-    TypeVar,
 )
 from uuid import UUID
 from zoneinfo import ZoneInfo
@@ -35,7 +33,6 @@ from flowctl.portable.converters.scalar_types import Mismatch
 from flowctl.portable.tasks.signatures import Signature, arguments_of, schema_of
 from flowctl.recipe.load.typed_contracts import contract_of
 
-T = TypeVar("T")
 UserId = NewType("UserId", int)
 NOON = datetime(2030, 1, 31, 12, tzinfo=UTC)
 REPEATED_HOUR = datetime(2030, 10, 27, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"), fold=1)
@@ -90,7 +87,7 @@ class Tree:
 
 
 @dataclass
-class Page(Generic[T]):
+class Page[T]:
     items: list[T]
 
 
@@ -166,11 +163,11 @@ def started(job: Job) -> Job:
 
 
 @dataclass
-class Groups(Page[set[T]]):
+class Groups[T](Page[set[T]]):
     first: T
 
 
-class Box(msgspec.Struct, Generic[T]):
+class Box[T](msgspec.Struct):
     content: T
 
 

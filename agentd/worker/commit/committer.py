@@ -19,7 +19,7 @@ from contextlib import suppress
 from functools import partial
 from math import inf
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import structs
 
@@ -67,8 +67,6 @@ from flowctl.services.calls import replies
 from flowctl.services.control import Control
 from flowctl.services.priority_broker import physical
 from flowctl.services.queues.backlog import FULL_PAUSE
-
-T = TypeVar("T")
 
 _RETRY_DELAYS = Backoff(0.05, 5.0)
 """First and longest delay, in seconds, between attempts while state or broker are unavailable."""
@@ -648,7 +646,7 @@ class Committer:
         if outcomes:
             replies.send_replies(self._control, outcomes)
 
-    def _retry(self, act: Callable[[], T]) -> T | None:
+    def _retry[T](self, act: Callable[[], T]) -> T | None:
         """Repeat `act` until the state answers; give up only when stopping."""
         for _ in poll(_RETRY_DELAYS, stop=self._stopping):
             try:

@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable, Iterable, Sequence, Sized
 from math import inf
 from operator import attrgetter
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from agentd.worker.commit.commits import Commit
 from agentd.worker.intake.admission import Admission
@@ -19,8 +19,7 @@ from flowctl.base.clock import Clock
 from flowctl.base.system.backoff import Backoff
 from flowctl.model.calls.messages import Outgoing
 
-T = TypeVar("T")
-Handler = Callable[[list[T]], object]
+type Handler[T] = Callable[[list[T]], object]
 """Does all waiting jobs of one kind together."""
 
 MAX_BATCH = 256
@@ -68,7 +67,7 @@ class WorkQueue:
         self.tick_due = 0.0
         """Monotonic time at which `take` returns even without work."""
 
-    def add(self, handler: Handler[T], items: Iterable[T]) -> None:
+    def add[T](self, handler: Handler[T], items: Iterable[T]) -> None:
         """Add jobs."""
         assert handler in self._handlers
         if added := list(items):

@@ -6,11 +6,9 @@ These are the address of health checks, timeouts from the environment, and help.
 import argparse
 from collections.abc import Iterator, Mapping
 from dataclasses import fields
-from typing import NamedTuple, TypeVar, get_type_hints
+from typing import NamedTuple, get_type_hints
 
 from flowctl.errors import Misconfigured
-
-T = TypeVar("T")
 
 
 class Variable(NamedTuple):
@@ -30,7 +28,7 @@ def variables(group: type[object]) -> Iterator[Variable]:
         yield Variable(f"FLOWCTL_{field.name.upper()}", help_text, default)
 
 
-def read_timeouts(group: type[T], environ: Mapping[str, str]) -> T:
+def read_timeouts[T](group: type[T], environ: Mapping[str, str]) -> T:
     """Return such a dataclass with the values of the environment.
 
     Raises:

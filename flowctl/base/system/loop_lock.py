@@ -10,9 +10,7 @@ from collections.abc import Callable
 from signal import getsignal, valid_signals
 from threading import Lock, get_ident
 from traceback import walk_tb
-from typing import TypeVar
 
-T = TypeVar("T")
 LATENESS = 0.005
 """Seconds by which the owner may wake up too late; less than that is not worth a wake-up."""
 
@@ -54,7 +52,7 @@ class LoopLock:
         """Return whether the owner waits, and would miss something at this time."""
         return self._until > moment + LATENESS
 
-    def lend(self, wait: Callable[[], T], until: float) -> T:
+    def lend[T](self, wait: Callable[[], T], until: float) -> T:
         """Return the result of `wait`; let others act meanwhile, at the latest until `until`.
 
         If `until` is 0, nobody may act. Raises what the others raised.

@@ -13,14 +13,12 @@ the client acts only on what is named on its command line, or in a recipe that i
 
 from collections.abc import Callable, Hashable
 from functools import wraps
-from typing import Any, ParamSpec, Protocol, TypeVar, cast
+from typing import Any, Protocol, cast
 
 from flowctl.errors import Refused
 
 OPTION = "--ssh-session"
 """The first argument of flowctl on the host."""
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class Peer(Protocol):
@@ -55,19 +53,19 @@ def name_of(function: Callable[..., Any]) -> str:
     return f"{function.__module__}:{function.__qualname__}"
 
 
-def on_client(function: Callable[P, T]) -> Callable[P, T]:
+def on_client[**P, T](function: Callable[P, T]) -> Callable[P, T]:
     """Mark a function that uses the machine of the user; it must call `require_named`."""
     ON_CLIENT[name_of(function)] = function
     return _forwarding(function, "client")
 
 
-def on_host(function: Callable[P, T]) -> Callable[P, T]:
+def on_host[**P, T](function: Callable[P, T]) -> Callable[P, T]:
     """Mark a function that uses the cluster, and that one `on_client` calls."""
     ON_HOST[name_of(function)] = function
     return _forwarding(function, "host")
 
 
-def _forwarding(function: Callable[P, T], place: str) -> Callable[P, T]:
+def _forwarding[**P, T](function: Callable[P, T], place: str) -> Callable[P, T]:
     @wraps(function)
     def forward(*arguments: P.args, **options: P.kwargs) -> T:
         if peer := peers.get(place):

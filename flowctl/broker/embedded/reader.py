@@ -2,7 +2,6 @@
 
 import sqlite3
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 
 import msgspec
 
@@ -12,7 +11,6 @@ from flowctl.errors import NotFound
 from flowctl.model.addresses import QueueName
 from flowctl.model.calls.messages import Message, Outgoing
 
-T = TypeVar("T")
 Place = tuple[int, int]
 """Where a message is in its queue."""
 EXPORTED = 50
@@ -24,7 +22,7 @@ _SAMPLED_BODY = 16_384
 class Reader(FileUser):
     """One connection for short reads from all threads; it never keeps a transaction open."""
 
-    def run(self, read: Callable[[sqlite3.Connection], T]) -> T:
+    def run[T](self, read: Callable[[sqlite3.Connection], T]) -> T:
         """Call `read` with a connection to the present file and return its result."""
         with self.at_work, translate_errors(self._path):
             if inode(self._path) != self._inode:

@@ -19,7 +19,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 from math import inf
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from flowctl.base.clock import Clock, time_left
 from flowctl.base.system.write_lock import Gate
@@ -45,8 +45,6 @@ RETRY_DELAY = 0.5
 """Seconds before a job without deadline is retried."""
 
 _log = logging.getLogger(__name__)
-
-T = TypeVar("T")
 
 
 @dataclass(slots=True, eq=False)
@@ -96,7 +94,7 @@ class Writer(FileUser):
         self.reserve_messages: Callable[[Transaction], None] = _reserve_nothing
         """Called at the end of every transaction to reserve messages for the consumers."""
 
-    def submit(
+    def submit[T](
         self, work: Callable[[Transaction], T], timeout: float = inf, *, sync: bool = True
     ) -> Future[T]:
         """Run `work` in the next transaction; if it raises a FlowError, the future gets it."""
@@ -112,7 +110,7 @@ class Writer(FileUser):
             self._changed.notify()
         return future
 
-    def call(self, work: Callable[[Transaction], T], timeout: float = TIMEOUT) -> T:
+    def call[T](self, work: Callable[[Transaction], T], timeout: float = TIMEOUT) -> T:
         """Run `work` in the next transaction and return its result.
 
         Raises:

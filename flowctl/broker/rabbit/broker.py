@@ -13,7 +13,7 @@ from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
 from threading import Event
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
 
@@ -59,7 +59,6 @@ LOOKUP = 5.0
 DRAIN = 5.0
 """Seconds that `close` waits for pending publishes."""
 
-T = TypeVar("T")
 
 # Programs without logging get exceptions; they do not need messages about attempts on stderr.
 logging.getLogger("flowctl").addHandler(logging.NullHandler())
@@ -417,7 +416,7 @@ class RabbitBroker:
         items, reasons = encode_messages(messages)
         return self._publisher.submit(items, reasons, time_left(timeout))
 
-    def _run(self, script: Script[T], timeout: float = ANSWER) -> T:
+    def _run[T](self, script: Script[T], timeout: float = ANSWER) -> T:
         self._check_open()
         if self._publisher.is_down and not is_patient() and not self._publish_link.connection:
             raise self._publish_link.error()

@@ -7,7 +7,7 @@ a failed request never affects other channels.
 
 from collections.abc import Callable, Generator, Sequence
 from concurrent.futures import Future
-from typing import Any, TypeVar
+from typing import Any
 
 from pika.exceptions import AMQPError, ChannelClosedByBroker
 from pika.frame import Method
@@ -18,10 +18,9 @@ from flowctl.broker.rabbit.connection import RabbitConnection, refusal_of
 from flowctl.broker.rabbit.loop import Loop, wait_for
 from flowctl.errors import BrokerUnavailable
 
-T = TypeVar("T")
 Step = Callable[[Any, Callable[..., None]], None]
 """Sends a request on a channel and passes the answer to a callback."""
-Script = Generator[Step, Any, T]
+type Script[T] = Generator[Step, Any, T]
 
 
 class ScriptRunner:
@@ -95,7 +94,7 @@ class ScriptRunner:
         self._done(value, error)
 
 
-def run(loop: Loop, link: RabbitConnection, script: Script[T], timeout: float) -> T:
+def run[T](loop: Loop, link: RabbitConnection, script: Script[T], timeout: float) -> T:
     """Run a script to its end; call it from any thread but the loop's.
 
     Raises:
@@ -120,7 +119,7 @@ def run(loop: Loop, link: RabbitConnection, script: Script[T], timeout: float) -
     return wait_for(answer, timeout)
 
 
-def together(scripts: Sequence[Script[T]]) -> Script[list[T]]:
+def together[T](scripts: Sequence[Script[T]]) -> Script[list[T]]:
     """Run one or more scripts at once, on separate channels; return the results in any order.
 
     When all have ended, the first error is raised.

@@ -4,13 +4,12 @@ import logging
 from collections.abc import Callable
 from concurrent.futures import Future
 from threading import Thread
-from typing import Any, TypeVar
+from typing import Any
 
 from flowctl.base.forking import ProcessBound, notice, sever
 from flowctl.broker.rabbit.amqp.io_loop import IOLoop
 from flowctl.errors import BrokerUnavailable
 
-T = TypeVar("T")
 _log = logging.getLogger(__name__)
 
 # pika logs several lines for every failed attempt; we log the relevant part ourselves.
@@ -42,7 +41,7 @@ class Loop(ProcessBound):
         notice()  # a forked child must not use the connections of its parent
         self.io.call(act)
 
-    def call_and_wait(self, act: Callable[[], T], timeout: float) -> T:
+    def call_and_wait[T](self, act: Callable[[], T], timeout: float) -> T:
         """Call `act` in the loop's thread and return its result; call it from other threads.
 
         Raises:
@@ -91,7 +90,7 @@ class Loop(ProcessBound):
             self.call(lambda listener=listener: listener(why))  # type: ignore[misc]
 
 
-def complete_with(answer: Future[T], act: Callable[[], T]) -> None:
+def complete_with[T](answer: Future[T], act: Callable[[], T]) -> None:
     """Complete a future with the result or exception of `act`."""
     try:
         answer.set_result(act())
@@ -99,7 +98,7 @@ def complete_with(answer: Future[T], act: Callable[[], T]) -> None:
         answer.set_exception(error)
 
 
-def wait_for(answer: Future[T], timeout: float) -> T:
+def wait_for[T](answer: Future[T], timeout: float) -> T:
     """Return the result of a future.
 
     Raises:

@@ -17,7 +17,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from math import inf
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from pika import BasicProperties
 
@@ -68,8 +68,6 @@ ELECTION = 15.0
 """Seconds after a lost connection in which refused messages are repeated instead of reported."""
 RENEWAL_INTERVAL = 5.0
 """Seconds between replacements of the channel at other times: the queue is probably just full."""
-
-T = TypeVar("T")
 
 
 class PublishBatch:
@@ -557,7 +555,7 @@ def _pending_message(outgoing: Outgoing) -> PendingMessage:
     return PendingMessage(outgoing.queue, message.id, to_properties(message), message.body)
 
 
-class ChannelRenewal(Generic[T]):
+class ChannelRenewal[T]:
     """Decides when the channel is replaced because a node has died; for the loop's thread only.
 
     A channel looks up the leader of a queue at its first message. If that node is dead and no other

@@ -5,7 +5,6 @@ The functions are scripts (`channel_script.py`). They also read the delay queues
 """
 
 from collections.abc import Iterable, Iterator
-from typing import TypeVar
 
 from pika.exceptions import ChannelClosedByBroker
 
@@ -18,8 +17,6 @@ from flowctl.broker.rabbit.queue_reader import depth_of, first_messages
 from flowctl.broker.rabbit.read import readable_message
 from flowctl.errors import BrokerDenied
 from flowctl.model.addresses import QueueName
-
-T = TypeVar("T")
 
 
 def locate(
@@ -40,7 +37,7 @@ def locate(
     return None
 
 
-def _if_permitted(script: Script[T], default: T) -> Script[T]:
+def _if_permitted[T](script: Script[T], default: T) -> Script[T]:
     """Return the result of a script, or `default` if this user may not read the queue."""
     try:
         return (yield from script)

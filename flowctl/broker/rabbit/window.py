@@ -4,12 +4,9 @@ The caller owns the channel, so every order of confirms can be tested without a 
 """
 
 from collections.abc import Callable
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 
-class UnconfirmedPublishes(Generic[T]):
+class UnconfirmedPublishes[T]:
     """Messages sent on one channel in confirm mode, by publish number."""
 
     def __init__(self, limit: int, size_limit: int) -> None:

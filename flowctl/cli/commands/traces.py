@@ -4,7 +4,7 @@ import shutil
 import sys
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 import typer
 
@@ -42,7 +42,6 @@ from flowctl.services.runs import traced_runs
 from flowctl.services.waits import waits
 
 app = command_app()
-Run = TypeVar("Run")
 
 
 @app.command(name="trace", epilog="flowctl trace 3f9a1c\nflowctl trace --tag order=4711")
@@ -115,7 +114,7 @@ def _selected_ids(
     return [*reversed(ids)]
 
 
-def _read_runs(
+def _read_runs[Run](
     session: Session,
     read: Callable[[str], Run],
     ids: Sequence[str],

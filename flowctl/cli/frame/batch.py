@@ -2,15 +2,12 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import TypeVar
 
 import typer
 
 from flowctl.base import exit_codes
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import FlowError, NotFound, Unavailable
-
-T = TypeVar("T")
 
 
 def existing_names(names: Sequence[str], find: Callable[[str], object]) -> list[str]:
@@ -47,7 +44,7 @@ def for_each(names: Sequence[str], act: Callable[[str], None]) -> None:
 
 
 @contextmanager
-def collected(names: Sequence[str], find: Callable[[str], Sequence[T]]) -> Iterator[list[T]]:
+def collected[T](names: Sequence[str], find: Callable[[str], Sequence[T]]) -> Iterator[list[T]]:
     """Yield all that `find` returns for the names; failures count as in `for_each`."""
     values: list[T] = []
     try:

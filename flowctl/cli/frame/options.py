@@ -8,7 +8,7 @@ nested field has a prefix: `retry_max` is `retry.max`.
 import inspect
 from collections.abc import Callable, Iterator, Mapping
 from enum import StrEnum
-from typing import Annotated, Any, TypeVar, get_origin
+from typing import Annotated, Any, get_origin
 
 import typer
 from msgspec import Struct
@@ -25,9 +25,6 @@ from flowctl.recipe.load.canvases import replace_keys
 from flowctl.recipe.syntax.times import seconds
 from flowctl.recipe.syntax.units import parse_size
 from flowctl.services.calls import calls
-
-S = TypeVar("S", bound=Struct)
-Command = TypeVar("Command", bound=Callable[..., None])
 
 _OPTION_TYPES: dict[Any, Any] = {float: str, tuple: list[str], dict: list[str]}
 """The types of options whose fields have another type; a float is a duration."""
@@ -73,7 +70,7 @@ Schemas = Annotated[
 ]
 
 
-def field_options(
+def field_options[Command: Callable[..., None]](
     struct: type[Struct], order: str, *others: type[Struct], is_new: bool = False
 ) -> Callable[[Command], Command]:
     """Add the options that the fields of structs declare to a command, as its `**given`.
@@ -142,7 +139,9 @@ def _names(field: DeclaredField) -> tuple[str, ...]:
     return tuple(names.split()) or option(field.key.name)
 
 
-def with_given(spec: S, given: Mapping[str, Any], prefix: str = "", *, is_new: bool = False) -> S:
+def with_given[S: Struct](
+    spec: S, given: Mapping[str, Any], prefix: str = "", *, is_new: bool = False
+) -> S:
     """Return a struct with the options of `field_options` applied.
 
     None means not given. Pairs are merged into a dict, and `KEY=` removes a key unless the object

@@ -6,7 +6,6 @@ wait for an approval.
 
 from collections.abc import Iterable, Mapping
 from datetime import datetime
-from typing import TypeVar
 
 from msgspec import Struct
 
@@ -17,9 +16,6 @@ from flowctl.model.calls.wait_reasons import WAIT_REASONS, WaitKind
 from flowctl.model.networks.naming import nearest
 from flowctl.model.networks.words import GATHER
 from flowctl.model.states import CallStatus
-
-T = TypeVar("T")
-
 
 OPEN = (RunStatus.RUNNING, *WAIT_REASONS)
 """The statuses of runs that have not ended."""
@@ -94,7 +90,7 @@ def parse_waits(names: Iterable[str]) -> tuple[WaitKind, ...]:
     return tuple(_look_up(name, {kind.value: kind for kind in WaitKind}, "wait") for name in names)
 
 
-def _look_up(name: str, known: Mapping[str, T], noun: str) -> T:
+def _look_up[T](name: str, known: Mapping[str, T], noun: str) -> T:
     if name == GATHER:
         return known[WaitKind.JOIN]
     if name not in known:

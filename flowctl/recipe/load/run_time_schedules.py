@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from datetime import datetime
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 from zoneinfo import ZoneInfo
 
 from msgspec.structs import replace
@@ -15,7 +15,6 @@ from flowctl.portable.tasks.durations import LONGEST_DELAY, to_seconds
 from flowctl.portable.tasks.tags import to_tags
 from flowctl.recipe.load.schedules import cron_problem, is_zone
 
-Choice = TypeVar("Choice", Catchup, Overlap)
 MAX_TEXT = 200
 """Characters of a key, a cron expression, a time or a time zone."""
 MAX_PAYLOAD = 65_536
@@ -55,7 +54,7 @@ def _interval(value: object) -> float:
         raise InvalidInput(str(error)) from None
 
 
-def _choice(choices: type[Choice], value: Any) -> Choice:
+def _choice[Choice: (Catchup, Overlap)](choices: type[Choice], value: Any) -> Choice:
     try:
         return choices(value)
     except ValueError:

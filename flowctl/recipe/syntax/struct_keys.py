@@ -11,7 +11,7 @@ import json
 from collections.abc import Mapping
 from enum import Enum, EnumType
 from functools import cache
-from typing import Any, TypeVar, get_args, get_origin
+from typing import Any, get_args, get_origin
 
 from msgspec import NODEFAULT, Struct
 
@@ -36,7 +36,6 @@ from flowctl.model.networks.webhooks import Webhook
 from flowctl.recipe.syntax import scalars
 from flowctl.recipe.syntax.kinds import Anything, Forms, Key, Kind, ListOf, MapOf, Plain, RecordKind
 
-S = TypeVar("S", bound=Struct)
 _RECORDS: dict[Any, tuple[str, Plain | None]] = {
     Scale: ("autoscaling", None),
     Retry: ("retries", scalars.RETRY),
@@ -120,7 +119,7 @@ def _in_words(kind: Kind, default: Any) -> str:
     return str(default) if isinstance(default, int) else ""
 
 
-def construct(struct: type[S], values: Mapping[str, Any], **others: Any) -> S:
+def construct[S: Struct](struct: type[S], values: Mapping[str, Any], **others: Any) -> S:
     """Return a struct from the values that `read` returned for its keys.
 
     `others` are fields without a key, or with a value that depends on more than their key.

@@ -1,7 +1,6 @@
 """The sockets that a token or an account with the role `caller` is limited to."""
 
 from collections.abc import Sequence
-from typing import TypeVar
 
 from msgspec import structs
 
@@ -13,10 +12,10 @@ from flowctl.services import task_lookup
 from flowctl.services.control import Control
 from flowctl.services.object_names import split
 
-Login = TypeVar("Login", Account, Token)
 
-
-def limited_to(control: Control, login: Login, names: Sequence[str]) -> Login:
+def limited_to[Login: (Account, Token)](
+    control: Control, login: Login, names: Sequence[str]
+) -> Login:
     """Return a token or an account with the full names of these sockets, and with their networks.
 
     Raises:
@@ -64,6 +63,6 @@ def _address(control: Control, text: str) -> Address:
     return (task or control.store.flows.socket(name, network)).address
 
 
-def _with_sockets(login: Login, sockets: Sequence[str]) -> Login:
+def _with_sockets[Login: (Account, Token)](login: Login, sockets: Sequence[str]) -> Login:
     networks = dict.fromkeys(network_in(Address(name)) for name in sockets)
     return structs.replace(login, sockets=tuple(dict.fromkeys(sockets)), networks=tuple(networks))

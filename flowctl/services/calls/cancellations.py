@@ -8,7 +8,6 @@ row (`confirmations.py`).
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -28,8 +27,6 @@ from flowctl.services.calls.confirmations import Recipients, Request, await_unco
 from flowctl.services.control import Control
 from flowctl.services.queues import queues, stored_calls
 from flowctl.services.records import call_changes
-
-T = TypeVar("T")
 
 CONFIRM_TIMEOUT = 10.0
 """Seconds within which workers must confirm a cancellation."""
@@ -170,7 +167,7 @@ def check_locks(control: Control, call_id: str) -> None:
     call_changes.check_locks(control, [call for call in affected if call.status not in TERMINAL])
 
 
-def _cancel_and_record(
+def _cancel_and_record[T](
     control: Control, subject: str, affected: Sequence[Call], act: Callable[[], T]
 ) -> T:
     """Cancel a call or a run by `act`, and write the entry in the same transaction.

@@ -10,7 +10,6 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import cached_property, partial
 from itertools import count, takewhile
-from typing import TypeVar
 from weakref import WeakValueDictionary
 
 from msgspec.structs import replace
@@ -36,7 +35,6 @@ from flowctl.services.control import Control
 from flowctl.services.outages import needing_database, sending
 from flowctl.services.queues import backlog
 
-T = TypeVar("T")
 SLOW_POLL = Backoff(1.0, 5.0, factor=1.5)
 """Seconds before each poll of the record if a reply is expected."""
 _SHORT_CALL = 0.01
@@ -170,7 +168,7 @@ class PendingCall:
         """
         return self.wait_for(lambda: self.poll(control), control, timeout, on_change)
 
-    def wait_for(
+    def wait_for[T](
         self,
         look: Callable[[], T | None],
         control: Control,
@@ -206,7 +204,7 @@ class PendingCall:
 
         return await self.wait_for_async(look, control, timeout)
 
-    async def wait_for_async(
+    async def wait_for_async[T](
         self, look: Callable[[], Awaitable[T | None]], control: Control, timeout: float | None
     ) -> T:
         """Do the same as `wait_for` in an event loop."""

@@ -1,7 +1,6 @@
 """Lock networks and processors against changes by other people."""
 
 from collections.abc import Sequence
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -13,7 +12,6 @@ from flowctl.services import change_log
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control, current_user
 
-T = TypeVar("T", Network, Processor)
 KINDS = ("network", "processor")
 """The kinds of objects that can be locked."""
 
@@ -71,7 +69,7 @@ def unlock(control: Control, kind: str, address: str, *, force: bool = False) ->
     )
 
 
-def with_locks(control: Control, items: Sequence[T]) -> list[T]:
+def with_locks[T: (Network, Processor)](control: Control, items: Sequence[T]) -> list[T]:
     """Return networks or processors with the locks that apply to them."""
     held = {(lock.network, lock.name): lock for lock in control.store.flows.locks()}
 

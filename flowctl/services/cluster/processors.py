@@ -6,7 +6,6 @@ the processor stands for that other network, whose copied processors do the work
 """
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 import msgspec
 
@@ -21,7 +20,6 @@ from flowctl.services.control import Control
 from flowctl.services.object_names import scope, split
 from flowctl.services.sources.latest_commits import restart_with_latest
 
-T = TypeVar("T")
 MAX_CONCURRENCY = 100_000
 """The highest concurrency that is accepted; more is a typing error."""
 
@@ -79,7 +77,7 @@ def request(control: Control, address: str, desired: Desired) -> Processor:
     return _change_and_record(control, processor, verb, "", act, [processor.name, *others])
 
 
-def _change_and_record(
+def _change_and_record[T](
     control: Control,
     processor: Processor,
     verb: str,

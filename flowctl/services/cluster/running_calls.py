@@ -1,7 +1,6 @@
 """The running calls that an operation waits for, and how it cuts them short."""
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from flowctl.base.text.formatting import first_of, plural
 from flowctl.model.calls.call_queries import CallFilter
@@ -12,7 +11,6 @@ from flowctl.model.states import ALIVE, CallStatus, WorkerStatus
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
 
-T = TypeVar("T")
 ENDING = frozenset({"stop", "restart"})
 """The operations that end workers."""
 _MOST_READ = 1000
@@ -130,7 +128,7 @@ def beyond_concurrency(control: Control, processor: Processor) -> str:
     )
 
 
-def run_and_interrupt(control: Control, kind: str, name: str, end: Callable[[], T]) -> T:
+def run_and_interrupt[T](control: Control, kind: str, name: str, end: Callable[[], T]) -> T:
     """Call `end`, which stops or restarts an object, and have its workers interrupt their calls."""
 
     def work() -> T:

@@ -5,7 +5,6 @@ like a recipe.
 """
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -27,7 +26,6 @@ from flowctl.services.queues import needed_steps
 from flowctl.services.sources.planned_code import Origin
 
 Edit = Callable[[NetworkSpec], NetworkSpec]
-T = TypeVar("T", ProcessorSpec, SocketSpec, DeploymentSpec)
 
 
 def edit(
@@ -328,7 +326,7 @@ def _refuse_copy(network: NetworkSpec, name: str) -> None:
             )
 
 
-def _sort_by_name(specs: list[T]) -> tuple[T, ...]:
+def _sort_by_name[T: (ProcessorSpec, SocketSpec, DeploymentSpec)](specs: list[T]) -> tuple[T, ...]:
     return tuple(sorted(specs, key=lambda spec: spec.name))
 
 

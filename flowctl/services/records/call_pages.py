@@ -8,7 +8,7 @@ No row is repeated or skipped while calls arrive, and only one page is kept in m
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from msgspec.structs import replace
 
@@ -101,10 +101,9 @@ class _HasId(Protocol):
     def id(self) -> str: ...
 
 
-_C = TypeVar("_C", bound=_HasId)
-
-
-def by_input_size(control: Control, calls: Sequence[_C], most: int) -> Iterator[Sequence[_C]]:
+def by_input_size[C: _HasId](
+    control: Control, calls: Sequence[C], most: int
+) -> Iterator[Sequence[C]]:
     """Yield calls in batches of at most `most`, or fewer if their recorded inputs are large."""
     for start in range(0, len(calls), most):
         batch = calls[start : start + most]

@@ -7,7 +7,6 @@ selector such as `order=4711` matches tags; `4711` alone also matches an idempot
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import timedelta
-from typing import TypeVar
 
 from msgspec import structs
 
@@ -38,7 +37,6 @@ ALL = 1 << 40
 """A limit that all runs are within."""
 _PORTION = 500
 """Runs that a cancellation or deletion reads together."""
-T = TypeVar("T")
 _WRITE_TIMEOUT = 1.0
 """Seconds for which a sender waits for a database that is unavailable."""
 
@@ -151,7 +149,7 @@ def all_matches(control: Control, selector: Selector) -> list[Match]:
     return matches(control, selector, ALL, in_queues=False)
 
 
-def portions(runs: Sequence[T]) -> Iterator[Sequence[T]]:
+def portions[T](runs: Sequence[T]) -> Iterator[Sequence[T]]:
     """Divide any number of runs into parts for one query each."""
     return (runs[start : start + _PORTION] for start in range(0, len(runs), _PORTION))
 

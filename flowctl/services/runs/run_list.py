@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from itertools import chain, islice
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from msgspec import structs
 
@@ -35,8 +35,6 @@ from flowctl.services.networks import sockets
 from flowctl.services.object_names import scope
 from flowctl.services.records import call_pages, events, tags
 from flowctl.services.runs import queued_runs, run_waits, unstarted_runs
-
-T = TypeVar("T")
 
 MOST_APPROVALS = 100
 """The most approvals that the row of a run names."""
@@ -125,7 +123,7 @@ def approvals_of(control: Control, run_id: RunId) -> Sequence[CallId]:
     return []
 
 
-def _batches(values: Iterable[T], size: int) -> Iterator[list[T]]:
+def _batches[T](values: Iterable[T], size: int) -> Iterator[list[T]]:
     remaining = iter(values)
     return iter(lambda: list(islice(remaining, size)), [])
 

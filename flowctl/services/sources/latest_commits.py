@@ -5,7 +5,6 @@ That makes a version of the network.
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -16,10 +15,8 @@ from flowctl.recipe.changes.diff import diff
 from flowctl.services import change_log
 from flowctl.services.control import Control
 
-T = TypeVar("T")
 
-
-def restart_with_latest(
+def restart_with_latest[T](
     control: Control, processors: Sequence[Processor], command: str, restart: Callable[[], T]
 ) -> T:
     """Move the commits of these processors of one network and call `restart`, in one transaction.

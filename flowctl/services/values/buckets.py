@@ -9,7 +9,7 @@ from contextlib import closing, contextmanager, suppress
 from functools import lru_cache, partial
 from math import inf
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
 from flowctl.errors import InvalidInput, Misconfigured, Refused
@@ -19,7 +19,6 @@ from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.control import Control
 from flowctl.services.values import bucket_clients
 
-T = TypeVar("T")
 _OPTIONS = ("endpoint", "region")
 _FULL = ("StorageFull", "QuotaExceeded", "InsufficientStorage", "quota exceeded")
 _MISSING = ("404", "NoSuchKey")
@@ -128,7 +127,7 @@ class Bucket:
     def _bucket_and_key(self, name: str) -> dict[str, str]:
         return {"Bucket": self._name, "Key": self._prefix + name}
 
-    def _read(self, request: Callable[[], T]) -> T:
+    def _read[T](self, request: Callable[[], T]) -> T:
         """Request an object. Without s3:ListBucket, AWS denies the access to a missing one."""
         try:
             with self._as_os_error():

@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from functools import cached_property, partial
-from typing import TypeVar
 
 from msgspec import structs
 
@@ -13,8 +12,6 @@ from flowctl.model.cluster.access import Account, Right, Role, Token
 from flowctl.state.db import rows, tables
 from flowctl.state.db.database import Repository, reading, representable, writing
 from flowctl.state.db.stored_forms import moment, read_json
-
-T = TypeVar("T")
 
 LONGEST_NAME = 63
 """Bytes in the name of a role."""
@@ -108,7 +105,7 @@ class Accounts(Repository):
         return self.cached.name if self.cached else ""
 
     @writing
-    def run_locked(self, work: Callable[[], T]) -> T:
+    def run_locked[T](self, work: Callable[[], T]) -> T:
         """Call `work` in one transaction, after all other changes of accounts.
 
         It may be called repeatedly.

@@ -9,15 +9,12 @@ needs no broker: the scheduler sends them, as it does after a crash.
 
 from collections.abc import Iterator
 from datetime import datetime
-from typing import TypeVar
 
 import msgspec
 
 from flowctl.base import decoding
 from flowctl.errors import InvalidInput, SchemaMismatch
 from flowctl.state.schema import required_version
-
-T = TypeVar("T")
 
 FORMAT = 1
 
@@ -95,7 +92,7 @@ class DumpReader:
             )
         return line
 
-    def read(self, line: str, kind: type[T]) -> T:
+    def read[T](self, line: str, kind: type[T]) -> T:
         """Decode a line.
 
         Raises:

@@ -13,7 +13,7 @@ from collections.abc import Collection, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from datetime import datetime
 from operator import itemgetter
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import structs
 
@@ -50,8 +50,6 @@ CLOSE = (
     f"{len(REMOVED) + 1}) = '{REMOVED}:') AND id IN"
 )
 """Marks calls whose values another call used; the plug that gathered them may be replaced."""
-
-T = TypeVar("T")
 
 
 def load_values(database: Database, *where: Any, limit: int | None = None) -> list[Contribution]:

@@ -12,7 +12,7 @@ that only the remaining messages are stored and published.
 
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import structs
 
@@ -41,7 +41,6 @@ _SENT = """SELECT parent FROM "call"
 WHERE parent {among} AND parent <> '' AND plug = '' AND replays = ''"""
 _WITHOUT_RESULT = (CallStatus.FAILED, CallStatus.CANCELLED)
 _DELAYED = "SELECT message_id FROM timer WHERE message_id = {0}"
-_Sent = TypeVar("_Sent", Call, Message)
 
 
 def record_sent_calls(database: Database, senders: Sequence[Finished]) -> None:
@@ -253,7 +252,7 @@ def _replace_ids(sender: Finished, ids: Mapping[CallId, CallId]) -> None:
     )
 
 
-def _with_id(sent: _Sent, call_id: CallId) -> _Sent:
+def _with_id[Sent: (Call, Message)](sent: Sent, call_id: CallId) -> Sent:
     """Return a record or a message with another ID, which a run that it starts gets too."""
     run_id = sent.run_id if sent.parent else call_id
     return structs.replace(sent, id=call_id, run_id=run_id)

@@ -7,7 +7,7 @@ more than executing it. Each driver passes the rows in its fastest way.
 from collections.abc import Mapping, Sequence
 from functools import cache
 from itertools import compress
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, cast
 
 from flowctl.state.db.database import UNSTORABLE, Database, representable, unstorable
 
@@ -18,7 +18,6 @@ _ROWS = 1000
 """Rows in one statement: with 23 columns, more would exceed the limit of parameters."""
 
 Row = tuple[Any, ...]
-T = TypeVar("T")
 _PORTION = 500
 
 
@@ -115,7 +114,7 @@ def _have_rows(*tables: str) -> str:
     return f"SELECT {looks}"
 
 
-def chunks(values: Sequence[T], size: int = _PORTION) -> list[Sequence[T]]:
+def chunks[T](values: Sequence[T], size: int = _PORTION) -> list[Sequence[T]]:
     """Return the values in chunks that fit into one statement."""
     if len(values) <= size:
         return [values] if values else []

@@ -17,7 +17,7 @@ import weakref
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import cache, cached_property, partial, wraps
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate
 
 from flowctl.base.clock import (
     TOLERANCE,
@@ -39,11 +39,8 @@ from flowctl.state.db.account_payloads import PARTLY_VISIBLE, PayloadsHidden, wi
 from flowctl.state.db.drivers import DATABASE_TIMEOUT, Driver, Kind, Mode
 from flowctl.state.db.outage import Outage
 
-T = TypeVar("T")
 _RETRIES = Backoff(0.04, 0.5)
 _JITTER = 0.75
-P = ParamSpec("P")
-R = TypeVar("R", bound="Repository")
 CLOCK_INTERVAL = 10.0
 """Seconds after which the next unit of work reads the server's clock again."""
 _PROBE_TIMEOUT = 3.0
@@ -146,7 +143,7 @@ class Database(ProcessBound):
         """This database with all networks, for checks that a limited user must not avoid."""
         return self  # `ScopedDatabase` returns the database that it limits
 
-    def run(self, work: Callable[[], T], mode: Mode) -> T:
+    def run[T](self, work: Callable[[], T], mode: Mode) -> T:
         """Run a unit of work.
 
         Raises:
@@ -167,7 +164,7 @@ class Database(ProcessBound):
         finally:
             session.lock.release()
 
-    def _run_for_send(self, work: Callable[[], T], mode: Mode) -> T:
+    def _run_for_send[T](self, work: Callable[[], T], mode: Mode) -> T:
         """Run a unit of work unless an outage is known; remember one that it meets."""
         if outage := self._outage:
             if outage_wait() is OutageWait.SHORT:
@@ -296,7 +293,7 @@ class Database(ProcessBound):
         self._sessions: weakref.WeakSet[_DatabaseSession] = weakref.WeakSet()
         self._shared = _DatabaseSession(self.driver)
 
-    def _persist(
+    def _persist[T](
         self, session: _DatabaseSession, work: Callable[[], T], mode: Mode, deadline: float
     ) -> T:
         """Repeat a unit of work until it succeeds, fails for good, or the deadline has passed."""
@@ -315,7 +312,7 @@ class Database(ProcessBound):
                 return value
         raise AssertionError
 
-    def _once(self, session: _DatabaseSession, work: Callable[[], T], mode: Mode) -> T:
+    def _once[T](self, session: _DatabaseSession, work: Callable[[], T], mode: Mode) -> T:
         """Make one attempt at a unit of work."""
         session.connect()
         session.working = True
@@ -341,7 +338,7 @@ class Database(ProcessBound):
             self.clock.follow(server)
         self._clock_due = requested_at + CLOCK_INTERVAL
 
-    def _transact(self, session: _DatabaseSession, work: Callable[[], T], mode: Mode) -> T:
+    def _transact[T](self, session: _DatabaseSession, work: Callable[[], T], mode: Mode) -> T:
         cursor = session.connection.cursor()
         transaction = self.driver.begin(cursor, mode)
         try:
@@ -349,7 +346,7 @@ class Database(ProcessBound):
         finally:
             self.driver.end(cursor)
 
-    def _run_and_commit(
+    def _run_and_commit[T](
         self, session: _DatabaseSession, cursor: Any, transaction: str, work: Callable[[], T]
     ) -> T:
         try:
@@ -462,7 +459,9 @@ class _Unit:
     def __init__(self, mode: Mode) -> None:
         self._mode = mode
 
-    def __call__(self, method: Callable[Concatenate[R, P], T]) -> Callable[Concatenate[R, P], T]:
+    def __call__[R: Repository, **P, T](
+        self, method: Callable[Concatenate[R, P], T]
+    ) -> Callable[Concatenate[R, P], T]:
         mode = self._mode
 
         @wraps(method)

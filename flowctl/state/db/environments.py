@@ -9,13 +9,10 @@ so no pattern of an account or token may cover a marked name.
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import TypeVar
 
 from flowctl.base.text.environments import environment_in_name
 from flowctl.errors import Refused
 from flowctl.state.db.database import Repository, reading, writing
-
-T = TypeVar("T")
 
 FIRST_SCHEMA = 53
 """Earlier schemas have no copies."""
@@ -53,7 +50,7 @@ class Environments(Repository):
         names = frozenset(filter(environment_in_name, networks))
         return names - self.marked() if names else names
 
-    def originals_first(self, objects: Sequence[T], network_of: Callable[[T], str]) -> list[T]:
+    def originals_first[T](self, objects: Sequence[T], network_of: Callable[[T], str]) -> list[T]:
         """Return the objects of production among those with one short name, or else all.
 
         A name that is unique in production must not become ambiguous when a copy is applied.

@@ -10,7 +10,7 @@ new plans.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import msgspec
 
@@ -31,8 +31,6 @@ from flowctl.state.db.traffic_tables import (
     QueuedCallRow,
     ResultRow,
 )
-
-T = TypeVar("T")
 
 MANY_CALLS = 48
 MANY_BYTES = 64 * 1024
@@ -72,7 +70,7 @@ class SingleStatement(Repository):
         self._paused_until = 0.0
         self._failures = 0
 
-    def attempt(self, write: Callable[[Database], T]) -> T | None:
+    def attempt[T](self, write: Callable[[Database], T]) -> T | None:
         """Return the value of `write` if its writes took effect; None if nothing was written."""
         if self._timer.monotonic() < self._paused_until:
             return None
@@ -88,7 +86,7 @@ class SingleStatement(Repository):
         return value
 
     @single_statement
-    def _run(self, write: Callable[[Database], T]) -> T | None:
+    def _run[T](self, write: Callable[[Database], T]) -> T | None:
         writes = DeferredWrites(self.database, _INSERTS, _DELETES)
         value = write(cast("Database", writes))
         if "call" not in writes.inserted:  # its key keeps a repeated statement from writing twice

@@ -9,7 +9,7 @@ change of another.
 from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
 from functools import partial
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from msgspec import Struct
 from peewee import (
@@ -40,8 +40,6 @@ from flowctl.state.db.environments import Environments
 from flowctl.state.db.fields import TextColumn, clean, micros, moment
 from flowctl.state.db.tables import CounterRow, NetworkRow, Table, columns, table_name
 
-S = TypeVar("S", bound=Struct)
-
 READ_ALL_FROM = 500
 """Number of names from which reading all rows is cheaper than single queries."""
 _UNCONVERTED = frozenset({TextField, TextColumn, BigIntegerField, SQL})
@@ -52,7 +50,7 @@ _MOST_CACHED_ITEMS = 12
 """Up to this number of values, an IN is cached by its length; longer ones are not cached."""
 
 
-def load(
+def load[S: Struct](
     database: Database,
     struct: type[S],
     table: Any,
@@ -141,7 +139,7 @@ def among(database: Database, column: Any, keys: Iterable[str | int]) -> Any:
     return Expression(column, "", SQL(*database.driver.among(keys)))
 
 
-def find(
+def find[S: Struct](
     database: Database, struct: type[S], table: Any, kind: str, name: str, network: str = ""
 ) -> S:
     """Return the one object of that name; `network/name` names the network as well.

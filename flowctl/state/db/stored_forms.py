@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
-from typing import TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -12,7 +11,6 @@ from flowctl.errors import Misconfigured
 from flowctl.model.networks.flow import SocketSpec
 from flowctl.model.networks.webhooks import Webhook
 
-T = TypeVar("T")
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _MICROSECOND = timedelta(microseconds=1)
 _EXACT = 2**32 * 1_000_000
@@ -30,7 +28,7 @@ def moment(value: int) -> datetime:
     return EPOCH + timedelta(microseconds=value)
 
 
-def read_json(decode: Callable[[str], T], text: str, column: str) -> T:
+def read_json[T](decode: Callable[[str], T], text: str, column: str) -> T:
     """Return the value of a column with JSON.
 
     Raises:

@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Sequence
 from datetime import timedelta
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from msgspec import Struct
 from peewee import SQL
@@ -76,10 +76,8 @@ from flowctl.state.networks.flow_queries import OwnSocket, with_sockets
 from flowctl.state.networks.removal import remove_if_idle
 from flowctl.state.networks.socket_pauses import IS_PAUSED
 
-S = TypeVar("S", bound=Struct)
 
-
-class KnownRows(Generic[S]):
+class KnownRows[S: Struct]:
     """The values of all rows of a table; an unchanged row gives the same object. Thread-safe."""
 
     def __init__(

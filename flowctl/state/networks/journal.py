@@ -8,7 +8,7 @@ present one and the later entries.
 
 from collections.abc import Callable, Sequence
 from datetime import datetime
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import structs
 from peewee import fn
@@ -55,8 +55,6 @@ from flowctl.state.networks.locks import (
     replace_locks,
     write_lock,
 )
-
-T = TypeVar("T")
 
 
 def expired_changes(database: Database, before: datetime, network: str = "") -> list[Any]:
@@ -114,13 +112,13 @@ class Journal(Repository):
     """Changes by users, and the trash that some of them created."""
 
     @writing
-    def run_locked(self, work: Callable[[], T]) -> T:
+    def run_locked[T](self, work: Callable[[], T]) -> T:
         """Call `work` in one transaction, without concurrent changes of the desired state."""
         lock_desired_state(self.database)
         return work()
 
     @writing
-    def keep(self, work: Callable[[], tuple[T, Entry | None]]) -> T:
+    def keep[T](self, work: Callable[[], tuple[T, Entry | None]]) -> T:
         """Apply a change and write its entry in one transaction; `work` may be called repeatedly.
 
         Raises:

@@ -2,14 +2,12 @@
 
 import signal
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from textual.app import App
 
-T = TypeVar("T")
 
-
-def lend(app: App[Any], act: Callable[[], T]) -> T:
+def lend[T](app: App[Any], act: Callable[[], T]) -> T:
     """Call a function while the cockpit is suspended; return its result or raise its exception.
 
     Textual restores its screen only if no exception passes through it, so it is raised afterwards.

@@ -14,7 +14,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from flowctl.base.text.formatting import with_article
 from flowctl.errors import FlowError
@@ -24,7 +24,6 @@ from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.tui.core.targets import Target, line
 
-T = TypeVar("T")
 ActOnAll = Callable[[Control, Sequence[Target], Callable[[], None]], Sequence[str | FlowError]]
 """Returns a report or an error for each target, and calls its last argument after each."""
 _KIND = re.compile(r"\b(a )?(networks?|sockets?)\b")
@@ -111,7 +110,7 @@ class Handler:
     call: Callable[[Any], object]
 
 
-def on(receiver: type[T], call: Callable[[T], object]) -> Handler:
+def on[T](receiver: type[T], call: Callable[[T], object]) -> Handler:
     """Return a handler whose function is type-checked against its receiver.
 
     If the receiver has subclasses, pass a lambda: `View.do_enter` would skip their methods.
@@ -151,7 +150,7 @@ class Action:
 
 
 @dataclass(frozen=True)
-class Binder(Generic[T]):
+class Binder[T]:
     """Creates the actions of one receiver that share a section of the help and a scope."""
 
     receiver: type[T]

@@ -5,7 +5,6 @@ that makes it, gets no key of the servers' authority.
 """
 
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 from msgspec import Struct
@@ -16,8 +15,6 @@ from flowctl.base.config.settings import Settings
 from flowctl.errors import Refused
 from flowctl.features.backup.services.logins import Login
 from flowctl.services.access import secret_keys
-
-T = TypeVar("T")
 
 _PLACE = "backup"
 """Distinguishes these values from secrets, whose places have a slash."""
@@ -87,7 +84,7 @@ def find_private_key(text: str, file: Path) -> str:
     )
 
 
-def decrypt(text: str, private_key: str, kind: type[T]) -> T:
+def decrypt[T](text: str, private_key: str, kind: type[T]) -> T:
     """Return the value in a text of `encrypt`.
 
     Raises:

@@ -10,7 +10,6 @@ import shlex
 from collections.abc import Callable, Sequence
 from functools import partial
 from keyword import iskeyword
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -37,7 +36,6 @@ from flowctl.tui.widgets.checklist import Checklist
 from flowctl.tui.widgets.code_panel import CodePanel, Keys, Page, Remark
 from flowctl.tui.widgets.prompt import Question
 
-T = TypeVar("T")
 _ENDING = ".py"
 _GIT = re.compile(r"(?:https?|ssh|git|file)://|[\w.-]+@[\w.-]+:")
 """The beginning of the URL of a git repository."""
@@ -172,7 +170,7 @@ class ProcessorEditor:
         hint = "their names, separated by spaces"
         self._screen.open_prompt(Question(sign=sign, done=keep, hint=hint))
 
-    def _read(self, what: str, read: Callable[[], T], use: Callable[[T | None], None]) -> None:
+    def _read[T](self, what: str, read: Callable[[], T], use: Callable[[T | None], None]) -> None:
         """Read code in a thread and pass it on; None if that is impossible, which is reported."""
         screen = self._screen
         view = self._screen.view

@@ -5,7 +5,6 @@ A `Draft` has the edits that are not applied yet. An `Item` is a box or a line o
 
 from collections.abc import Iterable
 from datetime import datetime
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -29,7 +28,6 @@ from flowctl.recipe.changes.change_text import SIGNS
 from flowctl.recipe.changes.diff import Action
 from flowctl.recipe.editing.draft import Draft, DraftEdit, summarize_counts
 
-R = TypeVar("R", Processor, Socket, Plug)
 _MARKS: dict[Action, tuple[str, Tone]] = {
     "add": ("added", Tone.GOOD),
     "update": ("changed", Tone.NOTE),
@@ -83,7 +81,9 @@ def _apply_renames(stored: Topology, draft: Draft) -> Topology:
     """Return a network in which renamed processors have their new names."""
     known = topology_of(draft.start, stored.network.created_at)
 
-    def choose(present: Iterable[R], renamed: Iterable[R]) -> tuple[R, ...]:
+    def choose[R: (Processor, Socket, Plug)](
+        present: Iterable[R], renamed: Iterable[R]
+    ) -> tuple[R, ...]:
         records = {record.name: record for record in present}
         return tuple(records.get(record.name, record) for record in renamed)
 
@@ -95,7 +95,9 @@ def _apply_renames(stored: Topology, draft: Draft) -> Topology:
     )
 
 
-def _merge(stored: Iterable[R], drafted: Iterable[R]) -> tuple[R, ...]:
+def _merge[R: (Processor, Socket, Plug)](
+    stored: Iterable[R], drafted: Iterable[R]
+) -> tuple[R, ...]:
     """Return the records of a network with the specs of its draft."""
     records = {record.name: record for record in stored}
     for record in drafted:

@@ -13,7 +13,6 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import cached_property
-from typing import TypeVar
 
 from msgspec import structs
 
@@ -57,8 +56,6 @@ from flowctl.services.control import Control
 from flowctl.services.queues import backlog
 from flowctl.services.waits import waits
 
-T = TypeVar("T")
-K = TypeVar("K", bound=Hashable)
 SPAN = 20.0
 """The time range of rates in seconds; shorter for a flow that has just started."""
 _DOMINANT = 0.25
@@ -587,7 +584,7 @@ class FlowMeter:
         )
 
 
-def group_by(things: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
+def group_by[T, K: Hashable](things: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
     """Return things grouped by their keys."""
     groups: dict[K, list[T]] = {}
     for thing in things:

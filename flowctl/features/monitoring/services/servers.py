@@ -12,7 +12,6 @@ from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
 from math import inf
-from typing import TypeVar
 from urllib.parse import urlsplit
 from weakref import WeakKeyDictionary
 
@@ -50,7 +49,6 @@ _FAILOVER_PORTS = {PATRONI: 8008, ETCD: 2379}
 _WORKING_REFUSALS = ("too many", "connection slots", "Hot standby mode is disabled")
 """Parts of the errors with which a server that works refuses a connection."""
 
-T = TypeVar("T")
 _recent: WeakKeyDictionary[LazyBroker, tuple[float, tuple[Member, ...]]] = WeakKeyDictionary()
 """The time and the result of the last survey, by what all copies of a control share."""
 
@@ -130,7 +128,7 @@ class _Probes:
         self.timeout = timeout
         self._clock = SystemClock()
 
-    def start(self, request: Callable[[], T], *, if_late: T) -> Callable[[], T]:
+    def start[T](self, request: Callable[[], T], *, if_late: T) -> Callable[[], T]:
         """Start a request, and return the function that waits for its result."""
         outcome: Future[T] = Future()
         deadline = self._clock.monotonic() + self.timeout
@@ -158,7 +156,7 @@ class _Probes:
         )
 
 
-def _results(waits: Mapping[str, Callable[[], T]]) -> dict[str, T]:
+def _results[T](waits: Mapping[str, Callable[[], T]]) -> dict[str, T]:
     return {host: wait() for host, wait in waits.items()}
 
 

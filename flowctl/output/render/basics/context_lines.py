@@ -2,12 +2,9 @@
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 
-class ContextFilter(Generic[T]):
+class ContextFilter[T]:
     """Filters a stream of lines for matches with context; None marks a gap."""
 
     def __init__(self, matches: Callable[[T], bool], lines: int) -> None:

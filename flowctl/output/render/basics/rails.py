@@ -2,9 +2,7 @@
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Generic, NamedTuple, TypeVar
-
-T = TypeVar("T")
+from typing import NamedTuple
 
 
 class RailStyle(NamedTuple):
@@ -21,7 +19,7 @@ ASCII = RailStyle("|  ", "|- ", "`- ")
 
 
 @dataclass(frozen=True, slots=True)
-class Branch(Generic[T]):
+class Branch[T]:
     """An item at its place in a tree."""
 
     item: T
@@ -45,7 +43,7 @@ class Branch(Generic[T]):
         return _through((*self.continues, has_children), WIDE)
 
 
-def walk(roots: Sequence[T], children: Callable[[T], Sequence[T]]) -> Iterator[Branch[T]]:
+def walk[T](roots: Sequence[T], children: Callable[[T], Sequence[T]]) -> Iterator[Branch[T]]:
     """Yield the items of trees of any depth, each before its children."""
     stack = [Branch(root) for root in reversed(roots)]
     while stack:

@@ -1,14 +1,11 @@
 """Filters a long listing before it is cut: reads its pages until enough rows match."""
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import TypeVar
 
 from msgspec.structs import replace
 
 from flowctl.model.cuts import Cut, End, at_limit
 from flowctl.output.render.basics.table import Table, joined, rows_at, tables
-
-T = TypeVar("T")
 
 MOST_SEARCHED = 5_000
 """Rows after which a search reads no further page; each is rendered, to compare its cells."""
@@ -42,7 +39,7 @@ def search(
     return replace(table, cuts=(*table.cuts, *cuts), searched=searched)
 
 
-def search_objects(
+def search_objects[T](
     pages: Iterable[Sequence[T]],
     view: Callable[[Sequence[T]], Table],
     matching: RowFilter,

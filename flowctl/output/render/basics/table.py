@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
 from itertools import repeat
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec import Struct
@@ -17,8 +17,6 @@ from msgspec.structs import replace
 from flowctl.base.text.formatting import NOTHING, count, one_line, plain, plural
 from flowctl.model.cuts import MOST_COUNTED, Bounded, Cut
 from flowctl.model.synonyms import OLDER, by_stored_name, with_current
-
-T = TypeVar("T")
 
 VERSION = 1
 """The version of the JSON documents."""
@@ -162,7 +160,9 @@ def build(
     )
 
 
-def tables(pages: Iterable[Sequence[T]], view: Callable[[Sequence[T]], Table]) -> Iterator[Table]:
+def tables[T](
+    pages: Iterable[Sequence[T]], view: Callable[[Sequence[T]], Table]
+) -> Iterator[Table]:
     """Yield the table of each page with rows; one empty table if there are none."""
     is_empty = True
     for page in pages:
@@ -173,7 +173,7 @@ def tables(pages: Iterable[Sequence[T]], view: Callable[[Sequence[T]], Table]) -
         yield view([])
 
 
-def bounded_table(read: Bounded[T], view: Callable[[Sequence[T]], Table]) -> Table:
+def bounded_table[T](read: Bounded[T], view: Callable[[Sequence[T]], Table]) -> Table:
     """Return the table of a bounded read, with its cuts."""
     return replace(view(read.rows), cuts=read.cuts)
 
